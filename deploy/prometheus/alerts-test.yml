@@ -65,3 +65,19 @@ tests:
           - { labels: '{alertname="SentinelProxyNotReady", instance="p"}', value: 1 }
           - { labels: '{alertname="SentinelProxyLoginRejected", instance="q"}', value: 1 }
           - { labels: '{alertname="SentinelCertificateExpiring", instance="p", certificate="ca"}', value: 1 }
+
+  - name: a snapshot and a failed copy are reported for an hour, and a cache is not
+    interval: 1m
+    input_series:
+      - { series: 'sentinel_set_aside_timestamp_seconds{job="db", master="m", number="1", server="a:1", member="s:1", result="snapshot"}', values: 0x70 }
+      - { series: 'sentinel_set_aside_timestamp_seconds{job="db", master="m", number="2", server="b:1", member="s:1", result="too-large"}', values: 0x70 }
+      - { series: 'sentinel_set_aside_timestamp_seconds{job="db", master="m", number="3", server="c:1", member="s:1", result="no-persistence"}', values: 0x70 }
+    promql_expr_test:
+      - expr: count by (alertname, server) (ALERTS{alertname=~".*SetAside"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="RedisSnapshotSetAside", server="a:1"}', value: 1 }
+          - { labels: '{alertname="RedisWritesNotSetAside", server="b:1"}', value: 1 }
+      - expr: ALERTS{alertname=~".*SetAside"}
+        eval_time: 65m
+        exp_samples: []

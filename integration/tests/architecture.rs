@@ -51,7 +51,7 @@ const DIRECTION: [(&str, &[&str]); 5] = [
 const LAYERS: [(&str, &str); 8] = [
     (
         "sentinel-node/src/",
-        "clock deadlines dns net redis config file_changes tls log views service pubsub client_table acl peers scripts actors changes \
+        "clock deadlines dns net redis config file_changes tls log set_aside views service pubsub client_table acl peers scripts actors changes \
         operations clients membership admin proxy cli startup main",
     ),
     ("sentinel-node/src/config/", "values reading seeding rewriting"),
@@ -61,7 +61,7 @@ const LAYERS: [(&str, &str); 8] = [
     ),
     (
         "sentinel-core/src/model/",
-        "small_map hostnames history fitness durability instance",
+        "small_map hostnames history set_aside fitness durability instance",
     ),
     (
         "sentinel-core/src/observe/",

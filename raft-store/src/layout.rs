@@ -52,6 +52,8 @@ const FILES: u32 = 11;
 const LEFT_FENCED: u32 = 12;
 /// The groups whose ledger trusts the master's AOF.
 const TRUSTED_AOFS: u32 = 13;
+/// [`Group::set_aside`].
+const SET_ASIDE: u32 = 14;
 
 type Groups = MasterMap<Arc<Group>>;
 
@@ -147,6 +149,7 @@ fn encode_groups(groups: &Groups, parts: &mut Parts) -> Result<(), CodecError> {
     put_each(parts, TRUSTED_AOFS, groups, |group| {
         Some(&group.ledger.as_ref()?.is_aof_trusted).filter(|is_trusted| **is_trusted)
     })?;
+    put_each(parts, SET_ASIDE, groups, |group| non_empty(&group.set_aside))?;
     put_each(parts, STAMPS, groups, |group| non_empty(&group.stamps))
 }
 
@@ -173,6 +176,7 @@ fn decode_groups(groups: &mut Groups, parts: &mut Parts) -> Result<(), CodecErro
             .iter_mut()
             .for_each(|ledger| ledger.is_aof_trusted = found)
     })?;
+    take_each(parts, SET_ASIDE, groups, |group, found| group.set_aside = found)?;
     take_each(parts, STAMPS, groups, |group, found| group.stamps = found)
 }
 

@@ -39,6 +39,7 @@ pub mod pubsub;
 pub mod redis;
 pub mod scripts;
 pub mod service;
+pub mod set_aside;
 pub mod startup;
 pub mod tls;
 pub mod views;

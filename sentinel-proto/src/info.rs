@@ -134,12 +134,24 @@ pub struct InstanceReport {
     pub mode: Option<String>,
     /// Keys in all databases; `None` = the text has no `# Keyspace` section, or the server does not count them.
     pub keys: Option<u64>,
+    /// One bit for each database with keys. The last bit stands for all higher numbers.
+    pub databases: u32,
 }
 
 /// The maximum number of `slaveN:` lines read from one reply. It bounds memory, and is far above any real count.
 const MAX_REPLICAS: usize = 10_000;
 
+/// The last bit of [`InstanceReport::databases`].
+const HIGHER_DATABASES: u32 = u32::BITS - 1;
+
 impl InstanceReport {
+    /// The number of the only database in a set like [`Self::databases`], if it has just one.
+    #[must_use]
+    pub fn only_database(databases: u32) -> Option<u32> {
+        Some(databases.trailing_zeros())
+            .filter(|number| databases.is_power_of_two() && *number < HIGHER_DATABASES)
+    }
+
     /// Whether the server has neither keys nor function libraries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -296,6 +308,10 @@ impl InstanceReport {
             .and_then(|keys| keys.parse::<u64>().ok())
         {
             self.keys = Some(self.keys.unwrap_or(0).saturating_add(keys));
+            self.databases |= 1
+                << number
+                    .parse()
+                    .map_or(HIGHER_DATABASES, |number: u32| number.min(HIGHER_DATABASES));
         }
     }
 

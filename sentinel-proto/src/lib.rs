@@ -30,6 +30,7 @@ pub mod peer;
 pub mod reply;
 pub mod resp;
 pub mod role;
+pub mod tail;
 pub mod types;
 
 pub use event::{Event, EventName, InstanceRef, Level};

@@ -299,7 +299,7 @@ fn compare_restarts(seeds: &[u64], jobs: usize, program: &Program) -> usize {
         let (is_good, cells, details) = match restarts::compare(&plan, program) {
             Ok(compared) => {
                 // The receiver outlives every job.
-                let _ = sender.send(Vec::from_iter(compared.limits()));
+                let _ = sender.send((Vec::from_iter(compared.limits()), compared.set_aside()));
                 (compared.is_acceptable(), compared.to_string(), compared.details())
             }
             Err(error) => (false, "error | error | ERROR".to_owned(), format!("{error:#}")),
@@ -312,7 +312,15 @@ fn compare_restarts(seeds: &[u64], jobs: usize, program: &Program) -> usize {
         }
         is_good
     });
-    let limits: Vec<_> = limits.try_iter().flatten().collect();
+    let (limits, outcomes): (Vec<_>, Vec<_>) = limits.try_iter().unzip();
+    let (limits, mut totals) = (limits.concat(), restarts::Outcomes::new());
+    for (outcome, count) in outcomes.into_iter().flatten() {
+        *totals.entry(outcome).or_default() += count;
+    }
+    println!("\n| Lost writes | Count |\n|---|---|");
+    for (outcome, count) in totals {
+        println!("| {outcome} | {count} |");
+    }
     println!("\n| Limit | Seeds that relied on it |\n|---|---|");
     for limit in restarts::Limit::ALL {
         println!(

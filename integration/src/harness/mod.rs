@@ -33,6 +33,7 @@ pub mod resp;
 pub mod sample;
 pub mod scenario;
 pub mod sentinel;
+mod set_aside;
 pub mod time;
 pub mod wait;
 pub mod watch;

@@ -13,7 +13,7 @@ use super::sentinel::master_port;
 use super::time::{now, pause};
 
 /// Key of the set that holds the numbers.
-const KEY: &str = "acknowledged";
+pub(super) const KEY: &str = "acknowledged";
 
 /// Shared by all writers, because a number that an earlier round left in the set would hide a lost write.
 static NEXT: AtomicU64 = AtomicU64::new(1);

@@ -182,7 +182,8 @@ fn every_rule_has_data(port: u16) -> Result<()> {
         for rule in rules
             .lines()
             .filter_map(|line| line.trim().strip_prefix("expr: "))
-            .filter(|rule| !needs_sync_or_tls(rule))
+            // `alerts-test.yml` has the results that this deployment cannot produce.
+            .filter(|rule| !needs_sync_or_tls(rule) && !rule.contains("sentinel_set_aside_"))
         {
             let words = rule.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
             for metric in words.filter(|word| word.starts_with("sentinel_")) {
@@ -274,6 +275,15 @@ mod needs_prometheus {
             lint_metrics(cluster, monitoring.folder.path())?;
             manual_promotion_fires_alerts(cluster, port)?;
             every_rule_has_data(port)?;
+            for server in &cluster.servers {
+                server.expect_ok(&["CONFIG", "SET", "save", "3600 1"])?;
+            }
+            cluster.node(0)?.expect_ok(&["SENTINEL", "ACCEPT-LOSS", GROUP])?;
+            expect_alert(port, "RedisWritesSetAside")?;
+            ensure!(has_data(
+                port,
+                r#"sentinel_set_aside_timestamp_seconds{result="tail"}"#
+            )?);
 
             let master = cluster.master_port()?;
             for server in cluster

@@ -19,5 +19,6 @@ mod quick_restart;
 mod rare_faults;
 mod redis_model;
 mod routine_faults;
+mod set_aside;
 mod total_outage;
 mod unrelated;

@@ -10,6 +10,7 @@ mod crashes;
 mod mishaps;
 mod restarts;
 mod returned_master;
+mod set_aside;
 mod sidecars;
 mod surroundings;
 mod upgrades;

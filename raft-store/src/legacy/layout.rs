@@ -245,6 +245,7 @@ impl From<OldGroup> for Group {
             ledger: None,
             draining: None,
             left_fenced: Default::default(),
+            set_aside: Default::default(),
             stamps: Default::default(),
         }
     }

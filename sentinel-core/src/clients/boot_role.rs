@@ -149,7 +149,11 @@ pub fn boot_role(group: &Group, starting: StartingServer<'_>, running: &RunningS
             None => BootRole::Wait(BootWait::NoMaster(group.address.clone())),
         };
     }
-    let own = records.get(server).and_then(|record| record.position.as_ref());
+    // A former master may have written far beyond its recorded offset.
+    let own = records
+        .get(server)
+        .filter(|record| record.in_sync || !record.was_master);
+    let own = own.and_then(|record| record.position.as_ref());
     let is_contained = master.is_some_and(|master| {
         let is_known = records
             .get(&group.address)

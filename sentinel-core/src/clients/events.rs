@@ -108,9 +108,11 @@ pub fn of_change(change: &Change, before: &State, after: &State, me: NodeId) -> 
         Change::Reset(master) => about_monitored(view, master, |group| {
             vec![Event::about(EventName::ResetMaster, &master_of(group))]
         }),
-        Change::LossAccepted(_) | Change::Parked(_) | Change::Released(_) | Change::Downtime(..) => {
-            servers::of_servers(change, view)
-        }
+        Change::LossAccepted(_)
+        | Change::Parked(_)
+        | Change::Released(_)
+        | Change::Downtime(..)
+        | Change::SetAside(..) => servers::of_servers(change, view),
         Change::ReplicaAdded(master, replica) => about_monitored(view, master, |group| {
             vec![Event::about(EventName::Slave, &replica_of(group, replica))]
         }),

@@ -119,6 +119,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::Drain(master, drain) => super::draining::mark(state, master, drain).map(|()| Vec::new()),
         Command::RecordFile(entry) => super::files::record(state, entry),
         Command::Unfenced(master, servers) => super::write_fence::unfenced(state, master, servers),
+        Command::SetAside(master, step) => super::set_aside::apply(state, master, step),
         Command::TrustAof { .. } => super::trusted_aof::record(state, index, command),
         Command::Merge(step) => super::merge::apply_merge(state, index, step),
         Command::Attributed { by, command } => super::attributed::apply_attributed(state, index, by, command),
@@ -300,6 +301,7 @@ fn conclude(state: &mut State, command: &Conclude) -> Applied {
             {
                 given_up.by.clone_from(&process.run_id);
             }
+            super::set_aside::follow_records(group_mut(state, master)?);
             Ok(changes)
         }
         Conclusion::Close {

@@ -99,7 +99,9 @@ fn record_lineage(
     lineage.forget_resynced();
     if lineage != *known.lineage {
         // Cloning drops the spare capacity: `extend` has reserved space for every server twice.
-        group_mut(state, master)?.lineage = Arc::new(lineage.clone());
+        let group = group_mut(state, master)?;
+        group.lineage = Arc::new(lineage.clone());
+        super::set_aside::follow_records(group);
     }
     Ok(Vec::new())
 }

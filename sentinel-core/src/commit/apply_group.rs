@@ -95,6 +95,7 @@ fn monitor(
         ledger: None,
         draining: None,
         left_fenced: Default::default(),
+        set_aside: Default::default(),
         stamps: Default::default(),
     });
     state.groups.insert(master.clone(), Arc::clone(&group));

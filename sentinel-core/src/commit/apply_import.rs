@@ -123,6 +123,7 @@ pub(super) fn apply_import(
                 ledger: None,
                 draining: None,
                 left_fenced: Default::default(),
+                set_aside: Default::default(),
                 stamps: Default::default(),
             });
             changes.push(Change::Monitored(Arc::clone(&group)));

@@ -198,6 +198,12 @@ fn summarize_control(state: &State, command: &Command) -> Option<Summary> {
                 _ => return None,
             },
         ),
+        Command::SetAside(master, step) => match **step {
+            super::SetAsideStep::Remove(number, _) => {
+                Summary::of(master, format!("set-aside {master} delete {number}"))
+            }
+            _ => return None,
+        },
         Command::Resume { master } => Summary::of(master, format!("SENTINEL RESUME {master}")),
         _ => return None,
     })

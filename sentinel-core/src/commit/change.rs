@@ -94,4 +94,6 @@ pub enum Change {
         /// The chosen replica, if any.
         replica: Option<HostPort>,
     },
+    /// `+set-aside`, `+set-aside-failed`: the attempt with this number has ended.
+    SetAside(MasterName, u64),
 }

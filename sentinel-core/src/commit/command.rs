@@ -312,6 +312,8 @@ pub enum Command {
         /// The result.
         is_trusted: bool,
     },
+    /// Records which writes were copied before their server was overwritten.
+    SetAside(MasterName, Box<super::SetAsideStep>),
 }
 
 impl Command {

@@ -13,6 +13,7 @@ use super::command::{Command, Conclusion, Rejection};
 use super::options::{GroupOptions, OPTIONS, OptionChange};
 use super::payload::{Conclude, Import, SetDowntime};
 use super::positions::{MAX_POSITIONS, Positions};
+use super::set_aside::SetAsideStep;
 use super::state::{Group, HISTORY_LENGTH, State};
 use crate::model::history::{Branch, Record};
 
@@ -106,6 +107,10 @@ pub fn check(command: &Command) -> Result<(), Rejection> {
             check_len("A reason", &downtime.reason, MAX_REASON_BYTES)
         }
         Command::Drain(_, drain) => check_len("A run ID", &drain.run_id, MAX_VALUE_BYTES),
+        Command::SetAside(_, step) => match &**step {
+            SetAsideStep::Begin(_, record) => check_len("A run ID", &record.run_id, MAX_VALUE_BYTES),
+            SetAsideStep::Finish(..) | SetAsideStep::Remove(..) => Ok(()),
+        },
         Command::RecordFile(entry) => entry.masters.iter().try_for_each(|(master, lines)| {
             check_name(master).and_then(|()| lines.iter().try_for_each(check_change))
         }),

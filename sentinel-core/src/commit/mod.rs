@@ -45,6 +45,7 @@ pub mod plan;
 mod positions;
 pub mod provenance;
 pub mod rollback;
+mod set_aside;
 mod sparse_map;
 pub mod state;
 mod stored;
@@ -63,6 +64,7 @@ pub use master_map::{MasterMap, MasterSet};
 pub use options::{GroupOptions, OptionChange};
 pub use plan::{ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
 pub use positions::{MAX_POSITIONS, OffsetUpdate, Positions};
+pub use set_aside::SetAsideStep;
 pub use state::{
     Expected, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, Recovery, State, Suspension,
 };

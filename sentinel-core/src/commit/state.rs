@@ -242,6 +242,9 @@ pub struct Group {
     /// The servers at the end of `fence-isolated-master` that have not been reset since. Stored apart from the group.
     #[serde(skip)]
     pub left_fenced: SparseMap<HostPort, ()>,
+    /// The attempts to copy a server before it was overwritten, by number. Stored apart from the group.
+    #[serde(skip)]
+    pub set_aside: SparseMap<u64, crate::model::set_aside::SetAside>,
     /// Which entry last changed each setting. Stored apart from the group.
     #[serde(skip)]
     pub stamps: Stamps,

@@ -66,6 +66,7 @@ impl Engine {
             has_majority: false,
             connected: BTreeSet::new(),
             is_cut_off: false,
+            sets_aside: false,
             infrastructure: crate::observe::infrastructure::Infrastructure::default(),
             presence: Presence::default(),
             proposed_epoch: 0,
@@ -87,6 +88,13 @@ impl Engine {
             engine.core.schedule.reschedule(&name, Some(now), now);
         }
         engine
+    }
+
+    /// Lets this sentinel copy a server before it overwrites it. The caller must then run [`GroupsEffect::Copy`].
+    #[must_use]
+    pub fn setting_aside(mut self, is_on: bool) -> Self {
+        self.core.sets_aside = is_on;
+        self
     }
 
     /// Explains one master; `None` if the name is unknown.
@@ -237,6 +245,13 @@ impl Engine {
             GroupsInput::Ask { number, requested } => self.take_request(number, requested, effects),
             GroupsInput::Surveyed(name, survey) => self.edit(name, |group| group.surveyed.update(survey)),
             GroupsInput::Drained(name, failover_epoch) => self.take_drained(name, failover_epoch),
+            GroupsInput::Copied(name, number, progress) => {
+                self.reconciler
+                    .get(&name)
+                    .into_iter()
+                    .for_each(|group| group.on_copied(number, progress.clone()));
+                Touched::One(name)
+            }
             GroupsInput::Arm(crashes) => {
                 self.core.armed_crashes = crashes;
                 Touched::All

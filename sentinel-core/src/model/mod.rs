@@ -6,4 +6,5 @@ pub mod history;
 pub mod hostnames;
 pub mod instance;
 pub mod lag;
+pub mod set_aside;
 pub(crate) mod small_map;

@@ -69,7 +69,7 @@ impl RedisCommand<'_> {
     /// Whether a transaction fails without this command. Under `durability async`, the others are left out if the server refuses them.
     #[must_use]
     pub fn is_required(self) -> bool {
-        matches!(self, Self::ReplicaOf(_) | Self::Info)
+        matches!(self, Self::ReplicaOf(_) | Self::Info | Self::Pause(_))
     }
 
     /// Whether its reply is the operation's report.
@@ -146,6 +146,8 @@ impl Operation {
             }
             Self::Park { .. } => park(),
             Self::Protect { .. } => [park(), vec![RewriteConfig]].concat(),
+            Self::Freeze { ms, .. } => vec![Pause(*ms), ReplicaOf(None), Info],
+            Self::ParkSource { .. } => vec![KillClients, parked, InfoReplication, KillSubscribers],
             Self::Unpark { .. } => vec![ReplicaOf(None), InfoReplication, KillClients],
         }
     }

@@ -126,6 +126,19 @@ pub enum Operation {
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
+    /// Pauses the writes of a server that is about to be copied, and reports its state. A replica becomes a master, because it
+    /// refuses `PSYNC` while its link is down. The role is not saved.
+    Freeze {
+        /// Milliseconds after which the server ends the pause by itself.
+        ms: u64,
+        /// Checked first, on the same connection.
+        recheck: Box<Recheck>,
+    },
+    /// Parks a server that is sending its snapshot to a sentinel, and leaves that connection open.
+    ParkSource {
+        /// Checked first, on the same connection.
+        recheck: Box<Recheck>,
+    },
     /// Undoes a promotion that came too late to be lossless, by making the promoted server a replica again.
     TakeBack {
         /// The original master, which keeps its role.
@@ -144,9 +157,11 @@ impl Operation {
                 return format!("replicate from {master}");
             }
             Self::Promote { .. } | Self::StepUp { .. } | Self::Unpark { .. } => "become the master",
-            Self::StepDown { .. } | Self::Park { .. } | Self::Protect { .. } => "become read-only",
+            Self::StepDown { .. } | Self::Park { .. } | Self::Protect { .. } | Self::ParkSource { .. } => {
+                "become read-only"
+            }
             Self::CutConnections { .. } => "close the connections of the former failover leader",
-            Self::PauseWrites { .. } => "pause writes",
+            Self::PauseWrites { .. } | Self::Freeze { .. } => "pause writes",
             Self::ResumeWrites => "resume writes",
             Self::RewriteFile => "rewrite its file",
             Self::CloseClients => "close its clients",
@@ -171,6 +186,8 @@ impl Operation {
             | Self::Park { recheck, .. }
             | Self::Unpark { recheck }
             | Self::Protect { recheck, .. }
+            | Self::Freeze { recheck, .. }
+            | Self::ParkSource { recheck }
             | Self::TakeBack { recheck, .. } => Some(recheck),
             _ => None,
         }
@@ -276,6 +293,7 @@ pub struct RecordMark {
     /// `run_id`, `in_sync` and `was_master`.
     record: Option<(SmolStr, bool, bool)>,
     is_protected: bool,
+    is_being_copied: bool,
 }
 
 impl RecordMark {
@@ -287,6 +305,7 @@ impl RecordMark {
             server: server.clone(),
             record: record.map(|r| (r.run_id.clone(), r.in_sync, r.was_master)),
             is_protected: group.lineage.protected.contains_key(server),
+            is_being_copied: group.open_set_aside(server).is_some(),
         }
     }
 }

@@ -39,6 +39,9 @@ impl World {
     fn execute(&mut self, instance: &HostPort, operation: &Operation) -> Result<String, OperationResult> {
         let server = self.servers.get_mut(instance).unwrap();
         Ok(match operation {
+            Operation::Freeze { .. } | Operation::ParkSource { .. } => {
+                unreachable!("these tests set nothing aside")
+            }
             Operation::Promote { recheck, .. } => {
                 if let Err(unfit) = recheck.check(&server.info()) {
                     let _ = writeln!(self.transcript, "  {instance} is not promoted: {}", unfit.name());

@@ -15,7 +15,7 @@ use super::work::{LeaderTerm, Work};
 use super::{repair, request, take_over};
 use crate::commit::{Group, Phase, Plan, PlanCause};
 use crate::decide::groups::proposal::Proposing;
-use crate::decide::groups::{Executing, GroupObservations, GroupsCore, GroupsEffect};
+use crate::decide::groups::{CopyProgress, Executing, GroupObservations, GroupsCore, GroupsEffect};
 use crate::observe::delegation::monitors_here;
 use crate::operation::{Crash, FailoverRequest, Guard, Operation, OperationResult};
 use crate::time::MonoTime;
@@ -230,6 +230,13 @@ impl GroupReconciler {
             .for_each(|hold| hold.acknowledge(failover_epoch));
     }
 
+    /// The node reports on the copy with this number.
+    pub(crate) fn on_copied(&mut self, number: u64, progress: CopyProgress) {
+        if let Some(copies) = &mut self.work.repairs.copies {
+            copies.on_progress(number, progress);
+        }
+    }
+
     pub(crate) fn proposing(&mut self) -> &mut Proposing {
         &mut self.work.proposing
     }
@@ -239,6 +246,7 @@ impl GroupReconciler {
 fn reconcile(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) -> Option<Executing> {
     expire_commands(cx, procedure);
     request::answer_pending(cx);
+    repair::set_aside::step(cx);
     act(cx, procedure);
     repair::stragglers::step(cx);
     repair::write_fence::step(cx);

@@ -230,6 +230,7 @@ impl World {
                 }
                 GroupsEffect::Broadcast(_)
                 | GroupsEffect::PauseWrites(..)
+                | GroupsEffect::Copy(..)
                 | GroupsEffect::Digest(_)
                 | GroupsEffect::Confirmed(..)
                 | GroupsEffect::ProbeLevel(..)

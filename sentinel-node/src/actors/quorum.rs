@@ -13,9 +13,10 @@ use std::time::Duration;
 use actix::{Actor, AsyncContext, Context, Handler, Message, MessageResult, Recipient, ResponseFuture};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use sentinel_core::commit::Command;
-use sentinel_core::decide::groups::{GroupsEffect, GroupsInput};
+use sentinel_core::commit::{Command, Group};
+use sentinel_core::decide::groups::{CopyProgress, GroupsEffect, GroupsInput};
 use sentinel_core::engine::Engine;
+use sentinel_core::model::set_aside::Reading;
 use sentinel_core::observe::monitor::{Conditions, Periods, ProbeLevel};
 use sentinel_core::observe::overload::Load;
 use sentinel_core::operation::{
@@ -23,7 +24,7 @@ use sentinel_core::operation::{
 };
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{Event, HostPort, MasterName};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::messages::{EventSink, LinkChanged, PauseWrites, SetTimers, ToQuorum, ToSupervisor};
 use super::timer::Timer;
@@ -46,6 +47,9 @@ pub type ProposePort = Arc<dyn Fn(Command) -> BoxFuture<'static, Option<u64>> + 
 pub type ExecutePort =
     Arc<dyn Fn(LinkHandle, Operation, Guard) -> BoxFuture<'static, OperationResult> + Send + Sync>;
 
+/// Begins the copy with this number of a group, and reports its progress.
+pub type CopyPort = Arc<dyn Fn(&Group, u64, Reading) -> mpsc::Receiver<CopyProgress> + Send + Sync>;
+
 /// Where the quorum actor reports.
 #[derive(Clone)]
 pub struct QuorumPorts {
@@ -55,6 +59,8 @@ pub struct QuorumPorts {
     pub propose: ProposePort,
     /// Operations on Redis servers.
     pub execute: ExecutePort,
+    /// Copies a server's writes to a file.
+    pub copy: CopyPort,
     /// Forwards probe levels and replica flags to the monitors.
     pub supervisor: Recipient<ToSupervisor>,
     /// Publishes events.
@@ -232,8 +238,25 @@ impl Quorum {
                     config_epoch,
                 },
             ),
+            GroupsEffect::Copy(group, number, reading) => self.copy(&group, number, *reading, ctx),
             GroupsEffect::Crash(crash) => (self.ports.crash)(crash),
         }
+    }
+
+    fn copy(&self, group: &Group, number: u64, reading: Reading, ctx: &Context<Self>) {
+        let (mut reports, master, actor) = (
+            (self.ports.copy)(group, number, reading),
+            group.name.clone(),
+            ctx.address(),
+        );
+        actix::spawn(async move {
+            while let Some(progress) = reports.recv().await {
+                // The actor may have stopped.
+                let _ = actor
+                    .send(ToQuorum(GroupsInput::Copied(master.clone(), number, progress)))
+                    .await;
+            }
+        });
     }
 
     fn hold_proxies(&self, master: MasterName, failover_epoch: u64, config_epoch: u64, ctx: &Context<Self>) {

@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 
 use crate::net::outgoing::Outgoing;
 use crate::redis::link::LinkSettings;
-use crate::redis::survey::{Depth, survey};
+use crate::redis::survey::{Depth, missing_copy_permissions, survey};
 
 use super::failure::Failure;
 use super::routes::Admin;
@@ -115,7 +115,13 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
         let surveys = servers.map(|address| {
             let myid = &context.view.myid;
             let settings = LinkSettings::of(group, address.clone(), myid, &busy.0.outgoing);
-            async move { survey(&settings, Depth::Full, || context.clock.wall()).await }
+            async move {
+                let mut surveyed = survey(&settings, Depth::Full, || context.clock.wall()).await;
+                if context.view.copies.limits.max_bytes > 0 && surveyed.would_be_copied(group) {
+                    surveyed.missing_for_copies = missing_copy_permissions(&settings).await;
+                }
+                surveyed
+            }
         });
         let reachability = (admin.reachability)(Targets::Servers(group.name.clone()));
         let (surveyed, mut reachability) = tokio::join!(join_all(surveys), reachability);

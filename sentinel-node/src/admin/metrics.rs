@@ -5,6 +5,7 @@ mod failovers;
 mod page;
 mod process;
 mod servers;
+mod set_aside;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

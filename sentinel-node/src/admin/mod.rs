@@ -29,6 +29,7 @@ mod roles;
 mod rollback;
 mod routes;
 pub mod servers;
+pub mod set_aside;
 mod snapshot;
 mod status;
 pub mod why;

@@ -133,6 +133,9 @@ pub struct Master {
     pub plan: Option<Plan>,
     /// Finished failovers, latest first.
     pub history: Vec<ClosedPlan>,
+    /// The writes that were set aside, or could not be, oldest first.
+    #[serde(default)]
+    pub set_aside: Vec<super::set_aside::SetAside>,
 }
 
 /// The committed replication history of a master and its replicas.

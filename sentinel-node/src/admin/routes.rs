@@ -24,7 +24,7 @@ use crate::actors::why::WhyPort;
 use crate::changes::control::ControlError;
 use crate::clients::Context;
 use crate::config::Role;
-use crate::peers::ReachabilityPort;
+use crate::peers::{CopyReader, ReachabilityPort};
 
 use super::access::Access;
 use super::check::{self, Surveyor};
@@ -32,7 +32,7 @@ use super::failure::Failure;
 use super::{
     apply, audit, console, events, failover, health, openapi, reachability, roles, rollback, servers, why,
 };
-use super::{cluster, status};
+use super::{cluster, set_aside, status};
 
 /// The size limit of a request body.
 pub(crate) const MAX_BODY_BYTES: usize = 64 * 1024;
@@ -48,6 +48,8 @@ pub struct Admin {
     pub why: WhyPort,
     /// Asks every sentinel which servers or peers it can reach.
     pub reachability: ReachabilityPort,
+    /// Reads a copy from the sentinel that has it.
+    pub copies: CopyReader,
     /// Queries the Redis servers for `/v1/check`.
     pub surveyor: Arc<Surveyor>,
     /// Metrics recorded through the `metrics` crate, if a recorder is installed.
@@ -63,6 +65,9 @@ pub(super) fn api() -> OpenApiRouter<Admin> {
         .routes(routes!(why::all))
         .routes(routes!(why::one))
         .routes(routes!(reachability::matrix))
+        .routes(routes!(set_aside::list))
+        .routes(routes!(set_aside::read))
+        .routes(routes!(set_aside::delete))
         .routes(routes!(check::all))
         .routes(routes!(check::one))
         .routes(routes!(cluster::list))

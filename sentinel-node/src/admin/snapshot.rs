@@ -186,6 +186,7 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
         },
         instances: instances(reader, group),
         opinions: opinions(reader, group),
+        set_aside: super::set_aside::attempts(&reader.state, group),
         lineage: model::Lineage {
             replication_ids: group.lineage.chain.ids().map(ToString::to_string).collect(),
             config_files: config_files(group),

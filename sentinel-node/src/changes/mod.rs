@@ -19,6 +19,7 @@ pub mod rewriter;
 pub mod rewriting;
 pub mod seeding;
 mod submitting;
+pub mod sweeps;
 pub mod sync;
 pub mod unfencing;
 pub mod withheld;

@@ -8,7 +8,7 @@ use super::http::Client;
 use super::output::failed;
 use super::{
     apply, audit, check, check_config, downtime, events, failover, members, options, recovery, reference,
-    replicas, rollback, servers, status, switchover, timeline, token, top, topology, why,
+    replicas, rollback, servers, set_aside, status, switchover, timeline, token, top, topology, why,
 };
 
 /// The name under which the program is only a command line. All advice uses it.
@@ -100,6 +100,9 @@ enum Maintain {
     /// Keep one server's data and permanently discard conflicting writes elsewhere
     #[command(after_help = example("accept-loss mymaster 10.0.0.2:6379"))]
     AcceptLoss(failover::AcceptLossArgs),
+    /// List, show, export or delete the writes that a failover discarded
+    #[command(after_help = example("set-aside mymaster show 1"))]
+    SetAside(set_aside::SetAsideArgs),
     /// Add a parked server to a master with durability sync, replacing its data
     #[command(after_help = example("add-replica mymaster 10.0.0.4:6379"))]
     AddReplica(replicas::ReplicaArgs),
@@ -227,6 +230,7 @@ impl Cli {
             Command::Maintain(Maintain::Downtime(args)) => downtime::downtime(client, args),
             Command::Maintain(Maintain::BootRole(args)) => servers::boot_role(client, args),
             Command::Maintain(Maintain::AcceptLoss(args)) => failover::accept_loss(client, args),
+            Command::Maintain(Maintain::SetAside(args)) => set_aside::set_aside(client, args),
             Command::Maintain(Maintain::AddReplica(args)) => replicas::add(client, args),
             Command::Maintain(Maintain::DeclareDestroyed(args)) => replicas::destroy(client, args),
             Command::Maintain(Maintain::Pause(args)) => failover::pause_master(client, args),

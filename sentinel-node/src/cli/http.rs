@@ -65,6 +65,10 @@ impl Client {
         self.request(Method::GET, path, "", REQUEST)
     }
 
+    pub(super) fn get_bytes(&self, path: &str) -> Result<Bytes, String> {
+        self.request_bytes(Method::GET, path, "", REQUEST)
+    }
+
     pub(super) fn post<T: DeserializeOwned>(&self, path: &str) -> Result<T, String> {
         self.request(Method::POST, path, "", REQUEST)
     }
@@ -103,6 +107,17 @@ impl Client {
         body: &str,
         limit: Duration,
     ) -> Result<T, String> {
+        let body = self.request_bytes(method, path, body, limit)?;
+        serde_json::from_slice(&body).map_err(|error| format!("{path}: unexpected JSON: {error}"))
+    }
+
+    fn request_bytes(
+        &self,
+        method: Method,
+        path: &str,
+        body: &str,
+        limit: Duration,
+    ) -> Result<Bytes, String> {
         let (target, ca) = self.target()?;
         let mut request = Request::builder()
             .method(method)
@@ -138,7 +153,7 @@ impl Client {
                 Err(_) => format!("{path}: HTTP status {status}"),
             });
         }
-        serde_json::from_slice(&body).map_err(|error| format!("{path}: unexpected JSON: {error}"))
+        Ok(body)
     }
 }
 

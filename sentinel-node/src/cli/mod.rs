@@ -30,6 +30,7 @@ mod render;
 mod replicas;
 mod rollback;
 mod servers;
+mod set_aside;
 mod status;
 mod switchover;
 mod target;

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use sentinel_proto::MasterName;
 
 use crate::admin::model::{ClosedPlan, Master, Plan};
+use crate::admin::set_aside::SetAside;
 
 use super::descriptions;
 use super::events::local_time;
@@ -29,15 +30,15 @@ pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
     let text = match (&master.plan, master.history.first()) {
         (Some(plan), _) if client.json => json(plan),
         (None, last) if client.json => json(&last),
-        (Some(plan), _) => describe(plan, None),
-        (None, Some(closed)) => describe(&closed.plan, Some(closed)),
+        (Some(plan), _) => describe(plan, None, &master.set_aside),
+        (None, Some(closed)) => describe(&closed.plan, Some(closed), &master.set_aside),
         (None, None) => format!("{} has not been failed over yet.\n", args.master),
     };
     print(&text);
     ExitCode::SUCCESS
 }
 
-fn describe(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
+fn describe(plan: &Plan, closed: Option<&ClosedPlan>, set_aside: &[SetAside]) -> String {
     let began = plan.started_at.map_or_else(|| "?".to_owned(), local_time);
     let to = plan.to.as_deref().unwrap_or(if closed.is_some() {
         "no other server"
@@ -72,16 +73,19 @@ fn describe(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
     }
     let lost = |closed: &ClosedPlan| match closed.loss_bound_bytes {
         Some(lost @ 1..) => format!(
-            "  estimated loss: {} (the replica's lag, plus an allowance for unseen writes)\n",
+            "  estimated loss: {} of the replication stream, which also has pings and messages\n",
             bytes(lost)
         ),
         _ => format!("  {}\n", loss(closed)),
     };
-    text.push_str(
-        &closed
-            .filter(|_| plan.to.is_some())
-            .map_or_else(String::new, lost),
-    );
+    let copies = set_aside
+        .iter()
+        .filter(|copy| copy.failover_epoch == Some(plan.failover_epoch));
+    let is_counted = copies
+        .clone()
+        .any(|copy| copy.server == plan.from && copy.writes.is_some());
+    text.extend(closed.filter(|_| plan.to.is_some() && !is_counted).map(lost));
+    text.extend(copies.map(|copy| format!("  {} {}\n", copy.server, copy.summary)));
     text
 }
 
@@ -100,7 +104,7 @@ mod tests {
             "outcome": "done", "loss_bound_bytes": 0
         }))
         .unwrap();
-        let text = describe(&closed.plan, Some(&closed));
+        let text = describe(&closed.plan, Some(&closed), &[]);
         for words in [
             "?: the master was down, 10.0.0.1:6379 -> 10.0.0.2:6379: done",
             "enough sentinels agree",

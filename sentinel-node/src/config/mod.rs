@@ -49,6 +49,6 @@ pub use values::secret::Secret;
 pub(crate) use values::secret::secret_lines;
 pub use values::tls::{AuthClients, KeyPair, TlsConfig};
 pub use values::types::{
-    AdminConfig, BindAddress, Config, LogLevel, MasterConfig, ProcTitle, SentinelConfig, StaleReads,
-    Supervised,
+    AdminConfig, BindAddress, Config, LogLevel, MasterConfig, ProcTitle, SentinelConfig, SetAsideLimits,
+    StaleReads, Supervised,
 };

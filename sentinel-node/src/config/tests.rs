@@ -346,6 +346,7 @@ fn state_of(masters: &[MasterConfig]) -> State {
             ledger: None,
             draining: None,
             left_fenced: Default::default(),
+            set_aside: Default::default(),
             stamps: Default::default(),
             history: std::collections::VecDeque::new(),
         };
@@ -545,4 +546,25 @@ fn invalid_tls_settings_are_fatal_only_if_tls_is_enabled() {
     let text = "port 1\ntls-ciphers x\ntls-protocols x\ntls-replication yes\n";
     let error = parse("f", text, &mut NoIncludes).unwrap_err();
     assert_eq!((error.line, error.raw.as_str()), (2, "tls-ciphers x"));
+}
+
+#[test]
+fn the_limits_of_copies_are_read() {
+    let limits = ok("sentinel set-aside-max-size 2GB\nsentinel set-aside-max-count 3")
+        .sentinel
+        .set_aside;
+    assert_eq!(
+        (limits.max_bytes, limits.max_count, limits.timeout_ms),
+        (2 << 30, 3, 60_000)
+    );
+    for line in [
+        "max-size -1",
+        "max-size lots",
+        "max-count 0",
+        "max-age 7d",
+        "timeout 0",
+    ] {
+        let (_, reason) = refused(&format!("sentinel set-aside-{line}"));
+        assert!(reason.contains("must be a"), "{line}: {reason}");
+    }
 }

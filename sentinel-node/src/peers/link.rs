@@ -25,7 +25,7 @@ use raft_store::transport::TransportError;
 use sentinel_core::observe::infrastructure::{Measured, RoundTrip};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::peer::DiskReport;
-use sentinel_proto::peer::{MAX_FRAME_BYTES, Opinion, PeerBody, PeerFrame, PeerHello, Statement, Targets};
+use sentinel_proto::peer::{MAX_FRAME_BYTES, Opinion, PeerBody, PeerFrame, PeerHello, Statement};
 use sentinel_proto::{HostPort, MasterName, NodeId, PublicKey};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _, ReadHalf, split};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -551,8 +551,21 @@ impl Core {
                 }
             }
             PeerBody::Raft(request) => self.serve_raft(id, request),
-            PeerBody::CheckReachability(targets) => self.serve_reachability(id, targets),
-            reply @ (PeerBody::RaftReply(_) | PeerBody::Reachability(_) | PeerBody::Refused(_)) => {
+            PeerBody::CheckReachability(targets) => self.answer_member(id, |shared| async move {
+                PeerBody::Reachability(check_reachability(&shared, &targets).await)
+            }),
+            PeerBody::ReadCopy {
+                master,
+                number,
+                offset,
+            } => self.answer_member(id, |shared| async move {
+                let piece = super::copies::read_own(&shared, &master, number, offset).await;
+                piece.map_or_else(PeerBody::Refused, PeerBody::CopyPiece)
+            }),
+            reply @ (PeerBody::RaftReply(_)
+            | PeerBody::Reachability(_)
+            | PeerBody::CopyPiece(_)
+            | PeerBody::Refused(_)) => {
                 if let Some(waiting) = self.pending.remove(&id) {
                     let _ = waiting.send(reply);
                 }
@@ -654,15 +667,17 @@ impl Core {
         self.answer(id, || raft.serve(from, request).map(PeerBody::RaftReply));
     }
 
-    fn serve_reachability(&self, id: u64, targets: Targets) {
+    /// Serves a request that only a member of this cluster may make.
+    fn answer_member<F: Future<Output = PeerBody> + Send + 'static>(
+        &self,
+        id: u64,
+        begin: impl FnOnce(Arc<Shared>) -> F,
+    ) {
         if self.peer_raft_id().is_none() {
             self.lanes.push(id, PeerBody::Refused(NOT_IN_CLUSTER.to_owned()));
             return;
         }
-        let shared = Arc::clone(&self.shared);
-        self.answer(id, || async move {
-            PeerBody::Reachability(check_reachability(&shared, &targets).await)
-        });
+        self.answer(id, || begin(Arc::clone(&self.shared)));
     }
 
     /// Serves a request in its own task, or refuses it if too many are running.

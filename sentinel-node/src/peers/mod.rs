@@ -25,6 +25,7 @@
 
 mod accept;
 mod allowlist;
+mod copies;
 mod dial;
 mod eviction;
 mod frame;
@@ -46,6 +47,7 @@ mod warnings;
 
 pub use accept::PeerAcceptor;
 pub use allowlist::{Allowlist, AllowlistEntry};
+pub use copies::CopyReader;
 pub use frame::{FrameDecoder, FrameError};
 pub use keys::{KeyError, KeyPair, verify};
 pub use own_address::{OwnAddress, own_address, own_address_change};

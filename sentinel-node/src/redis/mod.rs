@@ -19,6 +19,7 @@ pub(crate) mod operate;
 pub(crate) mod pipeline;
 pub mod probe;
 mod recheck;
+pub(crate) mod replication;
 mod reply;
 pub(crate) mod survey;
 mod transaction;

@@ -90,6 +90,30 @@ pub(crate) async fn survey(settings: &LinkSettings, depth: Depth, wall: impl Fn(
     Surveyed::new(address, access)
 }
 
+/// The ACL permissions that a copy needs, and that the server denies. Neither command can be queued in a transaction, so each is
+/// sent in a form that does nothing. The server logs the second as a failover request for an unknown ID.
+pub(crate) async fn missing_copy_permissions(settings: &LinkSettings) -> Vec<&'static str> {
+    let ask = async {
+        let (mut connection, _) = connect_pipelined(settings, "check", CONNECT).await.ok()?;
+        let mut missing = Vec::new();
+        for (permission, words) in [
+            ("replconf", vec![settings.name("REPLCONF")]),
+            (
+                "psync",
+                vec![settings.name("PSYNC"), "permission-check", "0", "FAILOVER"],
+            ),
+        ] {
+            missing.extend(is_denied(&connection.ask(&words).await.ok()?).then_some(permission));
+        }
+        Some(missing)
+    };
+    tokio::time::timeout(TASK, ask)
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_default()
+}
+
 /// A server's `INFO replication`; `None` if it cannot be asked.
 pub(crate) async fn replication(settings: &LinkSettings) -> Option<InstanceReport> {
     let ask = async {
@@ -170,7 +194,7 @@ fn is_denied(answer: &Frame) -> bool {
 }
 
 /// Returns `None` if the user may not run `CONFIG GET`.
-async fn options(
+pub(super) async fn options(
     settings: &LinkSettings,
     connection: &mut PipelinedConnection,
     patterns: &[&str],

@@ -15,7 +15,7 @@ use crate::actors::gateway::{Gateway, GatewayPorts};
 use crate::actors::messages::{EventSink, SetTimers, StateApplied, ToQuorum, ToSupervisor};
 use crate::actors::monitor::{KillScriptPort, MonitorPorts};
 use crate::actors::peers::{PeerReceivers, PeersActor, PeersPorts};
-use crate::actors::quorum::{AskFailover, ExecutePort, ProposePort, Quorum, QuorumPorts};
+use crate::actors::quorum::{AskFailover, CopyPort, ExecutePort, ProposePort, Quorum, QuorumPorts};
 use crate::actors::supervisor::{Supervisor, SupervisorParts};
 use crate::actors::why::{self, AskWhy, WhyPort};
 use crate::clock::SharedClock;
@@ -46,6 +46,8 @@ pub(super) struct ActorParts {
     pub(super) propose: ProposePort,
     /// Operations on Redis servers.
     pub(super) execute: ExecutePort,
+    /// Copies a server's writes to a file.
+    pub(super) copy: CopyPort,
     /// Source address and TLS of links to Redis servers.
     pub(super) outgoing: Outgoing,
     pub(super) kill_script: KillScriptPort,
@@ -165,11 +167,13 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
             peers: parts.peers.clone(),
             propose: Arc::clone(&parts.propose),
             execute: Arc::clone(&parts.execute),
+            copy: Arc::clone(&parts.copy),
             supervisor: supervisor.recipient(),
             events: Arc::clone(&parts.events),
             crash: Arc::new(super::ports::crash),
         };
-        let core = Engine::new(view.node(), Arc::clone(&recovered), now);
+        let core = Engine::new(view.node(), Arc::clone(&recovered), now)
+            .setting_aside(view.copies.limits.max_bytes > 0);
         let quorum_actor = Quorum::new(core, Arc::clone(&clock), quorum_ports, Arc::clone(&view)).start();
         let ports = Arc::new(MonitorPorts {
             quorum_actor: quorum_actor.clone().recipient(),

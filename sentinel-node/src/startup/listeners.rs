@@ -15,7 +15,7 @@ use crate::admin;
 use crate::clients::{self, ClientListeners, Context};
 use crate::config::{Config, os_text};
 use crate::net::outgoing::Outgoing;
-use crate::peers::ReachabilityPort;
+use crate::peers::{CopyReader, ReachabilityPort};
 use crate::tls::Tls;
 
 /// Open listeners: bound before anything is written to disk, so that a second process on the same port changes nothing.
@@ -94,7 +94,7 @@ impl Listeners {
         context: &Arc<Context>,
         config: &Config,
         recorder: Option<PrometheusHandle>,
-        (why, reachability): (WhyPort, ReachabilityPort),
+        (why, reachability, copies): (WhyPort, ReachabilityPort, CopyReader),
         outgoing: Outgoing,
     ) {
         clients::serve(context, self.clients);
@@ -104,6 +104,7 @@ impl Listeners {
             recorder,
             why,
             reachability,
+            copies,
             surveyor: Arc::new(admin::Surveyor::new(outgoing)),
         };
         match self.admin {

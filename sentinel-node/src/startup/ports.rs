@@ -7,7 +7,7 @@ use std::sync::Arc;
 use actix::Recipient;
 use futures::FutureExt as _;
 use sentinel_core::commit::disabled::disabled_reason;
-use sentinel_core::decide::groups::GroupsInput;
+use sentinel_core::decide::groups::{CopyProgress, GroupsInput};
 use sentinel_core::operation::{
     Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult,
 };
@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 
 use crate::actors::messages::{EventSink, ToQuorum};
 use crate::actors::monitor::KillScriptPort;
-use crate::actors::quorum::{AskFailover, ExecutePort};
+use crate::actors::quorum::{AskFailover, CopyPort, ExecutePort};
 use crate::changes::majority::MajorityCheck;
 use crate::changes::proposals::{ForcedChoice, ForcedChoicePort, HelloPort, SimulatePort};
 use crate::changes::sync::SurveyPort;
@@ -102,6 +102,26 @@ pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: Share
             result
         }
         .boxed()
+    })
+}
+
+/// Makes copies on `runtime`, because a snapshot of gigabytes must not delay the probes.
+#[must_use]
+pub(super) fn copy(view: &NodeView, outgoing: &Outgoing, runtime: Handle) -> CopyPort {
+    let (myid, files, outgoing) = (view.myid.clone(), view.copies.clone(), outgoing.clone());
+    Arc::new(move |group, number, reading| {
+        // Each kind of progress is reported once.
+        let (report, reports) = tokio::sync::mpsc::channel(2);
+        if let Some(record) = group.set_aside.get(&number) {
+            let settings = LinkSettings::of(group, record.server.clone(), &myid, &outgoing);
+            let (files, stem) = (files.clone(), record.file_stem(group.incarnation, number));
+            runtime.spawn(async move {
+                let on_begun = || drop(report.try_send(CopyProgress::SnapshotBegun));
+                let result = crate::set_aside::copy(&files, (&settings, &stem), reading, on_begun).await;
+                let _ = report.try_send(CopyProgress::Ended(result));
+            });
+        }
+        reports
     })
 }
 

@@ -47,6 +47,7 @@ use crate::service::background;
 use crate::service::resign::resign;
 use crate::service::signals::stop_on_signals;
 use crate::service::supervise::{LivenessCheck, Systemd};
+use crate::set_aside::Files;
 use crate::tls::Tls;
 use crate::views::view::NodeView;
 use crate::views::{counters, freshness};
@@ -114,6 +115,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
         reconfigured: ports::reconfigured(scripts, view.resolver.clone()),
         propose: propose_port(raft.clone(), majority.clone()),
         execute: ports::execute(majority.clone(), Arc::clone(&view), Arc::clone(&clock)),
+        copy: ports::copy(&view, &outgoing, runtimes.1.clone()),
         outgoing: outgoing.clone(),
         kill_script: ports::kill_script(majority, Handle::current()),
         members: members.inputs(),
@@ -130,18 +132,22 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let (clients, shared) = (runtimes.0, (&clock, &stop));
     let view_and_hub = (Arc::clone(&view), hub);
     let (context, requests) = context(settings, rewrites, view_and_hub, control, &peers, shared, clients);
-    let queries = (actors.why_port(&context.view), peers.reachability_port());
+    let queries = (
+        actors.why_port(&context.view),
+        peers.reachability_port(),
+        peers.copy_reader(),
+    );
     listeners.serve(&context, &config, counters::install(), queries, outgoing.clone());
     super::password_files::watch(&config, &context, &outgoing).context("cannot watch for SIGHUP")?;
     notify_ready();
     let rewriter = context.settings.rewriter.clone();
     let source = rewrite_source(config, &raft, context, facts);
-    let [failure, fresh, disk] = spawn_raft_tasks(&raft, &view, &clock);
+    let [failure, fresh, disk, sweeps] = spawn_raft_tasks(&raft, &view, &clock);
     let seeding = tokio::spawn(import_config(source, requests, outgoing, clock)).abort_handle();
     stop.cancelled().await;
     membership.handle.finish_change().await;
     rewriter.finish(&view).await;
-    let tasks = [seeding, failure, fresh, disk, surveys, membership.task];
+    let tasks = [seeding, failure, fresh, disk, sweeps, surveys, membership.task];
     shut_down(&tasks, actors, &peers, (&raft, &view), pidfile).await;
     Ok(ExitCode::SUCCESS)
 }
@@ -157,7 +163,7 @@ async fn should_rewrite(config: &Config) -> anyhow::Result<bool> {
     Ok(tokio::task::spawn_blocking(move || crate::changes::rewriter::should_rewrite(&config)).await?)
 }
 
-fn spawn_raft_tasks(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock) -> [AbortHandle; 3] {
+fn spawn_raft_tasks(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock) -> [AbortHandle; 4] {
     let failure = tokio::spawn(log_storage_failures(raft.clone()));
     let fresh = tokio::spawn(freshness::keep_fresh(
         raft.clone(),
@@ -168,7 +174,13 @@ fn spawn_raft_tasks(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock
         raft.clone(),
         Arc::clone(view),
     ));
-    [failure, fresh, disk].map(|task| task.abort_handle())
+    let propose = propose_port(raft.clone(), MajorityCheck::new(raft.clone()));
+    let sweeps = tokio::spawn(crate::changes::sweeps::run(
+        Arc::clone(view),
+        propose,
+        Arc::clone(clock),
+    ));
+    [failure, fresh, disk, sweeps].map(|task| task.abort_handle())
 }
 
 fn members_parts(
@@ -313,6 +325,7 @@ async fn start_view(config: &Config, dir: &DataDir, clock: &SharedClock) -> anyh
     let mut view = NodeView::new(dir.raft_id(), dir.myid().clone(), Arc::default());
     view.is_config_pending = true.into();
     view.resolver = names;
+    view.copies = Files::new(config.data_dir().join("set-aside"), sentinel.set_aside);
     view.freshness.mark_awake();
     view.script_paths
         .store(Arc::new(ScriptPaths::from_config(config)));

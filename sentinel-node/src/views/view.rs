@@ -107,6 +107,8 @@ pub struct NodeView {
     pub replica_users: super::replicas::ReplicaUsers,
     /// Resolves host names, and compares addresses that may be written in different forms.
     pub resolver: Resolver,
+    /// The writes that this sentinel has set aside.
+    pub copies: crate::set_aside::Files,
 }
 
 impl NodeView {
@@ -188,6 +190,7 @@ impl NodeView {
             myid,
             state: ArcSwap::new(state),
             found_addresses: watch::Sender::default(),
+            copies: crate::set_aside::Files::default(),
             late_addresses: ArcSwap::default(),
             file_lines: ArcSwap::default(),
             edited_addresses: ArcSwap::default(),

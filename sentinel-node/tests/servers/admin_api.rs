@@ -78,6 +78,7 @@ async fn serve_as_if_on(server: &Server, token: Option<&str>, bind: &str) -> Soc
         })),
         why: Arc::new(|asked| Box::pin(async move { Some(explained(asked.as_ref())) })),
         reachability: Arc::new(|_| Box::pin(async { Default::default() })),
+        copies: Arc::new(|_, _, _| Box::pin(async { Err("there are no copies".to_owned()) })),
         surveyor: Arc::new(Surveyor::new(Outgoing::new(None, None))),
         recorder: None,
     };

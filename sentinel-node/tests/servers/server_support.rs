@@ -66,6 +66,7 @@ fn group(master: u16) -> Group {
         ledger: None,
         draining: None,
         left_fenced: Default::default(),
+        set_aside: Default::default(),
         stamps: Default::default(),
         history: VecDeque::new(),
     }

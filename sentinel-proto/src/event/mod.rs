@@ -228,6 +228,20 @@ impl Event {
         Self::with(EventName::DataHeld, instance, &rest)
     }
 
+    /// `+set-aside` or `+set-aside-failed` (extensions). `summary` says what the server had, and where that is.
+    #[must_use]
+    pub fn set_aside(instance: &InstanceRef, is_saved: bool, summary: &str) -> Self {
+        let master = instance.master_name();
+        match is_saved {
+            true => Self::with(
+                EventName::SetAside,
+                instance,
+                &format!("#it {summary}. See 'sentinelctl set-aside {master}'"),
+            ),
+            false => Self::with(EventName::SetAsideFailed, instance, &format!("#it {summary}")),
+        }
+    }
+
     /// `+data-held` (extension) for a master that is down: the failover waits up to `grace_ms` for `servers`.
     #[must_use]
     pub fn data_awaited(master: &InstanceRef, servers: &[HostPort], grace_ms: u64) -> Self {

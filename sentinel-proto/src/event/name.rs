@@ -162,6 +162,10 @@ catalogue! {
     DataHeld = "+data-held" Warning,
     /// Extension: the condition of `+data-held` has ended.
     DataHeldEnd = "-data-held" Warning,
+    /// Extension: a server's writes were copied to a file before it was overwritten.
+    SetAside = "+set-aside" Warning,
+    /// Extension: a server may have writes that the master lacks, and they could not be copied.
+    SetAsideFailed = "+set-aside-failed" Warning,
     /// Extension: the state of `durability sync` has changed.
     Durability = "+durability" Notice,
     /// Extension: the state of `fence-isolated-master` or `trust-aof` has changed.

@@ -155,6 +155,17 @@ pub enum PeerBody {
     Merge(MergeMessage),
     /// Precedes `Hello` on an encrypted link. The dialler sends its own first.
     Login(Login),
+    /// Asks a member for a piece of a copy that it has set aside. No copy exists before log version 14.
+    ReadCopy {
+        /// The master's name.
+        master: MasterName,
+        /// The copy's number.
+        number: u64,
+        /// The first byte.
+        offset: u64,
+    },
+    /// The reply to `ReadCopy`.
+    CopyPiece(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
 /// An HMAC-SHA256 that shows a password without revealing it. It is valid for one role on one TLS session.

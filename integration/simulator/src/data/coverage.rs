@@ -83,6 +83,7 @@ impl DataCoverage {
             GroupsEffect::Execute { what, .. } => return self.operation(what),
             GroupsEffect::ReplicaFlag(..) => "groups: replica flag",
             GroupsEffect::PauseWrites(..) => "groups: pause writes",
+            GroupsEffect::Copy(..) => "groups: copy",
             GroupsEffect::Answer { .. } => "groups: answer",
             GroupsEffect::ProxyHold { .. } => "groups: hold",
             GroupsEffect::Resume(..) => "groups: resume",
@@ -111,6 +112,8 @@ impl DataCoverage {
             Operation::StepUp { .. } => "order: step up",
             Operation::Park { .. } => "order: park",
             Operation::Protect { .. } => "order: protect",
+            Operation::Freeze { .. } => "order: freeze",
+            Operation::ParkSource { .. } => "order: park source",
             Operation::Unpark { .. } => "order: unpark",
             Operation::TakeBack { .. } => "order: take back",
         });

@@ -38,6 +38,7 @@ mod run;
 mod safeguard_schedule;
 mod schedule;
 mod script;
+mod set_aside;
 mod side_by_side;
 mod sync;
 mod sync_schedule;

@@ -425,6 +425,13 @@ impl Server {
             process.offset
         )?;
         writeln!(text, "second_repl_offset:{second}\nrepl_backlog_active:{active}")?;
+        if let Some(first) = process.backlog {
+            writeln!(
+                text,
+                "repl_backlog_histlen:{}",
+                (process.offset + 1).saturating_sub(first)
+            )?;
+        }
         if full {
             writeln!(text, "# Keyspace")?;
             match context.history.keys(process.data) {

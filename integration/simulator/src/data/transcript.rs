@@ -156,11 +156,15 @@ fn command(operation: &Operation) -> Option<String> {
             "REPLICAOF NO ONE".to_owned()
         }
         Operation::TakeBack { master, .. } => format!("REPLICAOF {} {}", master.host, master.port),
-        Operation::StepDown { .. } | Operation::Protect { .. } | Operation::Park { .. } => {
+        Operation::StepDown { .. }
+        | Operation::Protect { .. }
+        | Operation::Park { .. }
+        | Operation::ParkSource { .. } => {
             let parking = &sentinel_proto::types::PARKING_ADDRESS;
             format!("REPLICAOF {} {}", parking.host, parking.port)
         }
         Operation::PauseWrites { ms, .. } => format!("CLIENT PAUSE {ms} WRITE"),
+        Operation::Freeze { ms, .. } => format!("CLIENT PAUSE {ms} WRITE, REPLICAOF NO ONE"),
         Operation::ResumeWrites => "CLIENT UNPAUSE".to_owned(),
         Operation::RewriteFile => "CONFIG REWRITE".to_owned(),
         Operation::CloseClients => "CLIENT KILL TYPE normal".to_owned(),

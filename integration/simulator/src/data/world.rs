@@ -608,6 +608,7 @@ impl World {
                 };
                 self.command(node, instance, request);
             }
+            GroupsEffect::Copy(group, number, reading) => self.copy(node, &group, number, *reading),
             GroupsEffect::Answer { number, answer } => self.failover_answered(node, number, answer),
             GroupsEffect::ProxyHold { failover_epoch, .. } => self.hold_proxies(node, failover_epoch),
             GroupsEffect::Resume(_, config_epoch) => self.resume_proxies(node, config_epoch),
@@ -699,7 +700,7 @@ impl World {
         let now = sentinel.mono(self.now);
         sentinel.memory = Some(Box::new(Memory {
             monitors: BTreeMap::new(),
-            groups: Engine::new(node_id(node), state, now),
+            groups: Engine::new(node_id(node), state, now).setting_aside(true),
             groups_wake: None,
             probe_level: ProbeLevel::default(),
             in_tilt: false,

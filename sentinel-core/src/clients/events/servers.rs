@@ -1,4 +1,4 @@
-//! Builds the events about individual Redis servers: accepted data loss, parking and scheduled downtime.
+//! Builds the events about individual Redis servers: accepted data loss, copies, parking and scheduled downtime.
 
 use sentinel_proto::event::{Event, EventName};
 
@@ -24,6 +24,14 @@ pub(super) fn of_servers(change: &Change, view: NodeState<'_>) -> Vec<Event> {
             };
             let reason = group.downtimes.get(server).map_or("", |own| own.reason.as_str());
             vec![Event::downtime(&about, *seconds, reason)]
+        }),
+        Change::SetAside(master, number) => about_monitored(view, master, |group| {
+            let record = group.set_aside.get(number);
+            let event = record.filter(|record| record.is_notable()).and_then(|record| {
+                let (server, summary) = (replica_of(group, &record.server), record.summary(*number)?);
+                Some(Event::set_aside(&server, record.failure().is_none(), &summary))
+            });
+            event.into_iter().collect()
         }),
         _ => Vec::new(),
     }

@@ -39,6 +39,12 @@ pub(crate) enum RoleChange<'a> {
     Detach,
     Unpark,
     Protect,
+    /// Pauses a server for this long, and makes it a master, so that it can be copied.
+    Freeze {
+        ms: u64,
+    },
+    /// Parks a server that is sending its snapshot.
+    ParkSource,
 }
 
 /// The operation for a role change; `None` if the rules forbid it now.
@@ -47,7 +53,8 @@ pub(crate) fn build_operation(
     server: &HostPort,
     change: RoleChange<'_>,
 ) -> Option<Operation> {
-    if let Some(ledger) = &view.group.ledger {
+    let is_for_copy = matches!(change, RoleChange::Freeze { .. } | RoleChange::ParkSource);
+    if let Some(ledger) = view.group.ledger.as_ref().filter(|_| !is_for_copy) {
         return build_sync_operation(view, ledger, server, change);
     }
     let cause = view.group.plan.as_deref().map(|plan| &plan.cause);
@@ -107,6 +114,13 @@ pub(crate) fn build_operation(
             recheck: same_process(),
         },
         RoleChange::Protect => Operation::Protect {
+            recheck: same_process(),
+        },
+        RoleChange::Freeze { ms } => Operation::Freeze {
+            ms,
+            recheck: same_process(),
+        },
+        RoleChange::ParkSource => Operation::ParkSource {
             recheck: same_process(),
         },
     })

@@ -13,6 +13,7 @@
 //! | 6 | The master is silent, but replicas still receive from it | Do not fail over | `witness.rs` |
 //!
 //! `early.rs` says when a crashed master may be replaced before `down-after-milliseconds`.
+//! `set_aside.rs` says which servers are copied before they are overwritten.
 //! `gate.rs` constructs every `REPLICAOF`. `recording.rs` says what the Raft log must remember for the rules to work.
 //! Under `durability sync`, `sync.rs` replaces rules 1 to 4, and `best_copy.rs` chooses for `ACCEPT-LOSS`.
 //! `data-grace 0` turns rules 1 to 4 off. `INFO` cannot settle every case: `docs/reference/LIMITS.md` lists the limits.
@@ -26,6 +27,7 @@ pub(crate) mod protection;
 pub(crate) mod recording;
 pub(crate) mod restart;
 pub(crate) mod selection;
+pub(crate) mod set_aside;
 pub(crate) mod sync;
 pub(crate) mod unrelated;
 mod view;

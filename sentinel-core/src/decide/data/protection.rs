@@ -7,6 +7,7 @@
 use sentinel_proto::HostPort;
 
 use super::restart::{has_lost_part, verdict};
+use super::set_aside::is_being_set_aside;
 use super::unrelated::{is_unrelated, outside_replica};
 use super::{GroupView, Loss};
 use crate::commit::{Plan, RefusalReason};
@@ -124,7 +125,7 @@ fn has_nothing_to_protect(view: &GroupView<'_>, server: &HostPort) -> bool {
 
 /// Whether a server started parked and has never been seen in sync. New sentinels cannot tell it from the last good copy.
 fn is_parked_newcomer(view: &GroupView<'_>, server: &HostPort) -> bool {
-    view.is_parked(server) && view.record(server).is_none()
+    view.is_parked(server) && view.record(server).is_none() && !is_being_set_aside(view, server)
 }
 
 /// Whether somebody other than the sentinels turned a running replica into a master.
@@ -152,7 +153,11 @@ pub(crate) fn is_manually_promoted(view: &GroupView<'_>, server: &HostPort) -> b
     let mut plans = view.group.plan.as_deref().into_iter().chain(closed);
     let was_commanded =
         record.is_none_or(|r| r.was_master) && plans.any(|plan| plan.may_have_promoted(server));
-    was_replica && *server != view.group.address && !was_commanded && !is_committed()
+    was_replica
+        && *server != view.group.address
+        && !was_commanded
+        && !is_committed()
+        && !is_being_set_aside(view, server)
 }
 
 /// The replica that a Redis Sentinel has failed over to. A stop script may end that sentinel before it announces the result,
@@ -227,7 +232,7 @@ fn has_manual_writes(view: &GroupView<'_>, server: &HostPort) -> bool {
 }
 
 /// Whether `ACCEPT-LOSS` covered a server's data.
-fn is_given_up(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) -> bool {
+pub(super) fn is_given_up(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) -> bool {
     view.group.lineage.given_up.as_ref().is_some_and(|given_up| {
         let has_synced_since = view.record(server).is_some_and(|record| record.in_sync);
         is_process_given_up(view, server) || !has_synced_since && given_up.ids.contains(&snapshot.id)

@@ -26,4 +26,4 @@ pub use observations::GroupObservations;
 pub use proposal::Proposer;
 pub use tilt::TiltTimes;
 pub use timeline::Timeline;
-pub use types::{Executing, GroupsEffect, GroupsInput, Reconf, Times};
+pub use types::{CopyProgress, Executing, GroupsEffect, GroupsInput, Reconf, Times};

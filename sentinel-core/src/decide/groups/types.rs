@@ -10,8 +10,9 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId};
 
 use super::proposal::Proposer;
 use super::tilt::TiltTimes;
-use crate::commit::{Command, State};
+use crate::commit::{Command, Group, State};
 use crate::model::instance::{InstanceFacts, Progress};
+use crate::model::set_aside::{CopyResult, Reading};
 use crate::observe::monitor::{Listing, ProbeLevel};
 use crate::operation::{
     Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult,
@@ -74,6 +75,8 @@ pub enum GroupsInput {
     },
     /// The proxies have drained for the [`GroupsEffect::ProxyHold`] with this failover epoch.
     Drained(MasterName, u64),
+    /// The state of the [`GroupsEffect::Copy`] with this number.
+    Copied(MasterName, u64, CopyProgress),
     /// The latest survey of a group's settings.
     Surveyed(MasterName, crate::observe::preflight::sync::Survey),
     /// Replaces the crashes armed by `SENTINEL SIMULATE-FAILURE`.
@@ -82,6 +85,15 @@ pub enum GroupsInput {
     Times(Times),
     /// The time from `poll_timeout` has been reached.
     Timer,
+}
+
+/// The state of a copy that the node is making.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CopyProgress {
+    /// The server has forked for its snapshot, so it may now be parked.
+    SnapshotBegun,
+    /// The file is synced, or there is none.
+    Ended(CopyResult),
 }
 
 /// Times that `SENTINEL DEBUG` can change.
@@ -136,6 +148,8 @@ pub enum GroupsEffect {
     },
     /// Send `CLIENT PAUSE WRITE` for this many milliseconds on the server's probe link, even if that is silent. Nothing answers it.
     PauseWrites(MasterName, HostPort, u64),
+    /// Read from the paused server of the group's set-aside record with this number into a file, and answer with `Copied`.
+    Copy(Arc<Group>, u64, Box<Reading>),
     /// Set a replica's `reconf_sent`, `reconf_inprog` or `reconf_done` flag, or clear it if `None`.
     ReplicaFlag(MasterName, HostPort, Option<Reconf>),
     /// The answer to [`GroupsInput::Ask`].

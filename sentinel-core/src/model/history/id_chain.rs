@@ -240,6 +240,15 @@ impl IdChain {
             .map(|ancestor| ancestor.offset)
     }
 
+    /// The bytes at the end of `of`'s stream that `over` lacks; `None` unless servers have reported the forks that this depends on.
+    pub(crate) fn bytes_after_fork(&self, of: &Position, over: &Position) -> Option<u64> {
+        let shared = self.common(of, over)?;
+        let mut forks = self.ancestry(over).filter_map(|ancestor| self.fork_of(&ancestor));
+        let is_inferred = forks.any(|fork| fork.is_fuzzy && fork.parent.id == shared.id);
+        let excess = self.excess(of, over, false)?;
+        (excess.is_exact && !is_inferred).then_some(excess.bytes)
+    }
+
     /// What `of` has beyond `over`; `None` if they have no common ancestor. `owns` means that `over` comes from the master that
     /// writes its ID, which has everything under that ID however old its last report is.
     #[must_use]

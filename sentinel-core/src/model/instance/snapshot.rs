@@ -59,6 +59,8 @@ pub struct ServerSnapshot {
     pub has_write_fence: bool,
     /// Keys in all databases.
     pub keys: Option<u64>,
+    /// See [`InstanceReport::databases`].
+    pub databases: u32,
     /// It has neither keys nor function libraries.
     pub is_empty: bool,
     /// Reasons to prefer another candidate for promotion.
@@ -286,6 +288,7 @@ impl ServerSnapshot {
             is_handing_over: false,
             has_write_fence: false,
             keys: info.keys,
+            databases: info.databases,
             is_empty: info.is_empty(),
             defects: crate::model::fitness::Defects::of(info),
             change: ChangeMark::of(info),

@@ -53,6 +53,8 @@ pub struct Surveyed {
     pub config: BTreeMap<String, String>,
     /// The ACL permissions that the check itself lacks.
     pub missing_permissions: Vec<&'static str>,
+    /// The ACL permissions that setting its writes aside needs, and that it denies. Only `check` tests them.
+    pub missing_for_copies: Vec<&'static str>,
     /// It refuses `CONFIG SET`. Only `fence-isolated-master` needs that, so it is not tested otherwise.
     pub refuses_config_set: bool,
     /// `redis_version` or `valkey_version`; empty if unknown.
@@ -95,6 +97,7 @@ impl Surveyed {
             refused: Vec::new(),
             config: BTreeMap::new(),
             missing_permissions: Vec::new(),
+            missing_for_copies: Vec::new(),
             refuses_config_set: false,
             version: String::new(),
             has_config_file: true,
@@ -103,6 +106,21 @@ impl Surveyed {
             clock_skew_ms: 0,
             report: Default::default(),
         }
+    }
+
+    /// Whether its writes would be set aside before it is overwritten.
+    #[must_use]
+    pub fn would_be_copied(&self, group: &Group) -> bool {
+        self.access == Access::Open
+            && group.options.data_grace_ms > 0
+            && !self.is_limited()
+            && !self.keeps_nothing()
+    }
+
+    /// Whether it is known to have neither snapshots nor an AOF.
+    #[must_use]
+    pub fn keeps_nothing(&self) -> bool {
+        self.has_config("save", "") && self.has_config("appendonly", "no")
     }
 
     /// Whether it is Kvrocks, or a Redis before 6.2. Neither has `CLIENT PAUSE WRITE` or `FAILOVER`.
@@ -172,6 +190,7 @@ pub fn is_advice(code: &str) -> bool {
             | "not-in-force"
             | "open-port"
             | "short-password"
+            | "cannot-set-aside"
     )
 }
 

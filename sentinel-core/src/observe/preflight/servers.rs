@@ -46,11 +46,12 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
         }
         Access::Open => {}
     }
-    let checks: [Check; 13] = [
+    let checks: [Check; 14] = [
         is_limited,
         rejects_the_clusters_login,
         exits_during_a_copy,
         has_skipped_checks,
+        cannot_be_copied,
         forgets_its_role,
         comes_back_empty,
         has_a_small_backlog,
@@ -176,6 +177,19 @@ fn has_skipped_checks(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Fi
     })
 }
 
+fn cannot_be_copied(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    let rights = server.missing_for_copies.join(" +");
+    (!rights.is_empty()).then(|| {
+        Finding::new(
+            "cannot-set-aside",
+            &server.address,
+            format!("the sentinels' user lacks +{rights}"),
+            "writes that a failover discards are not set aside",
+            format!("ACL SETUSER <auth-user> +{rights}, which lets that user read all data; or 'sentinel set-aside-max-size 0' in every sentinel's file"),
+        )
+    })
+}
+
 fn exits_during_a_copy(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
     (group.options.is_sync && server.has_config("dual-channel-replication-enabled", "yes")).then(|| {
         Finding::new(
@@ -202,8 +216,7 @@ fn forgets_its_role(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
 
 fn comes_back_empty(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
     let is_master = server.address == group.address && !group.replicas.is_empty();
-    let keeps_nothing = server.has_config("save", "") && server.has_config("appendonly", "no");
-    (is_master && keeps_nothing).then(|| {
+    (is_master && server.keeps_nothing()).then(|| {
         Finding::new(
             "keeps-nothing",
             &server.address,
@@ -228,7 +241,7 @@ fn has_a_small_backlog(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Op
                 "its replication backlog of {backlog} bytes is full after {} s of writes",
                 backlog.checked_div(master.received_per_s).unwrap_or(0)
             ),
-            "a replica that is disconnected for longer needs a full resynchronisation",
+            "a replica that is disconnected for longer needs a full resynchronisation, and the writes that a failover discards may be set aside only as a snapshot",
             format!("CONFIG SET repl-backlog-size {needed} on all servers"),
         )
     })

@@ -29,7 +29,7 @@ use crate::reconcile::context::{Context, Reply};
 use crate::time::MonoTime;
 
 /// How often a pause is renewed, and how often an isolated master is asked about its replicas.
-const RENEW_MS: u64 = 250;
+pub(super) const RENEW_MS: u64 = 250;
 /// How long a pause lasts on a local network.
 const PAUSE_MS: u64 = 1_000;
 /// How long a replica must have been silent. The connections to other sentinels are given up after the same time.
@@ -86,10 +86,7 @@ pub(crate) fn step(cx: &mut Context<'_>) {
         pauses.renew_at = cx.now.plus(RENEW_MS);
         let master = pauses.is_master_paused().then_some(&group.address);
         for server in replaced.into_iter().chain(master) {
-            let round_trips_ms = cx.observations.round_trip_ms().saturating_mul(ROUND_TRIPS_TO_ASK);
-            let ms = PAUSE_MS.saturating_add(round_trips_ms);
-            cx.effects
-                .push(GroupsEffect::PauseWrites(group.name.clone(), server.clone(), ms));
+            pause(cx, server);
         }
         if watches_master && !node.has_majority {
             cx.send(&group.address, Operation::ReadWriteFence);
@@ -99,6 +96,18 @@ pub(crate) fn step(cx: &mut Context<'_>) {
     }
     cx.wake_at(pauses.renew_at);
     cx.work.repairs.pauses = Some(pauses);
+}
+
+/// How long one pause lasts.
+pub(super) fn pause_ms(cx: &Context<'_>) -> u64 {
+    let round_trips_ms = cx.observations.round_trip_ms().saturating_mul(ROUND_TRIPS_TO_ASK);
+    PAUSE_MS.saturating_add(round_trips_ms)
+}
+
+/// Begins or renews a pause.
+pub(super) fn pause(cx: &mut Context<'_>, server: &HostPort) {
+    let pause = GroupsEffect::PauseWrites(cx.group.name.clone(), server.clone(), pause_ms(cx));
+    cx.effects.push(pause);
 }
 
 /// Whether the restarted master takes writes that a failover under data rule 1 would discard.

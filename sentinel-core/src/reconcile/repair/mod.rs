@@ -8,6 +8,7 @@ pub(super) mod loss;
 mod master;
 pub(super) mod need;
 pub(super) mod replicas;
+pub(super) mod set_aside;
 pub(super) mod stragglers;
 pub(super) mod sync;
 pub(super) mod write_fence;
@@ -44,6 +45,7 @@ pub(super) struct Repairs {
     /// The last master that this node demoted, while some sentinel may still name it.
     demoted: Option<Box<stragglers::Demoted>>,
     pub(super) pauses: Option<Box<isolation::Pauses>>,
+    pub(super) copies: Option<Box<set_aside::Copies>>,
     /// Present while this node manages the fence of `fence-isolated-master`.
     write_fences: Option<Box<write_fence::WriteFences>>,
 }
@@ -71,6 +73,7 @@ impl Repairs {
             && !self.is_needed
             && self.data_held.is_empty()
             && self.unrecorded_loss.is_none()
+            && self.copies.is_none()
     }
 }
 
@@ -110,9 +113,16 @@ pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
     stragglers::on_reply(cx, reply);
     write_fence::on_reply(cx, reply);
     isolation::on_reply(cx, reply);
-    if matches!(reply.command.operation, Operation::Follow { .. }) {
-        loss::count(cx, reply);
-        replicas::on_reply(cx, reply);
+    match reply.command.operation {
+        Operation::Follow { .. } => {
+            loss::count(cx, reply);
+            replicas::on_reply(cx, reply);
+        }
+        Operation::Freeze { .. } => {
+            loss::count(cx, reply);
+            set_aside::on_reply(cx, reply);
+        }
+        _ => {}
     }
 }
 

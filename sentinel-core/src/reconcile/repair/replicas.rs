@@ -6,7 +6,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
 use super::need::{Need, needs};
-use super::{Attempt, send_throttled, sync};
+use super::{Attempt, send_throttled, set_aside, sync};
 use crate::commit::Command;
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::protection::{Overwrite, left_alone_until, overwrite};
@@ -105,7 +105,7 @@ fn await_grace(cx: &mut Context<'_>, replica: &HostPort, need: Need) -> Flow {
     }
 }
 
-/// Sends `REPLICAOF <master>`.
+/// Sends `REPLICAOF <master>`, once any writes that the master lacks have been set aside.
 pub(crate) fn send_replicaof(cx: &mut Context<'_>, replica: &HostPort, need: Need, writes: Writes) {
     let resume_writes = writes == Writes::Paused;
     let not_before = cx
@@ -114,8 +114,10 @@ pub(crate) fn send_replicaof(cx: &mut Context<'_>, replica: &HostPort, need: Nee
         .attempts
         .get(replica)
         .and_then(|attempt| attempt.not_before);
-    if cx.not_before(not_before).is_err()
-        || !cx.change_role(replica, RoleChange::Follow { resume_writes }, None)
+    let change = RoleChange::Follow { resume_writes };
+    if set_aside::await_copy(cx, replica, change).is_err()
+        || cx.not_before(not_before).is_err()
+        || !cx.change_role(replica, change, None)
     {
         return;
     }

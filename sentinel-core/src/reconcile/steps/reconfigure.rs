@@ -15,7 +15,7 @@ use crate::operation::Operation;
 use crate::reconcile::context::{ASK_AGAIN_MS, Context, Reply};
 use crate::reconcile::repair::need::{Need, needs};
 use crate::reconcile::repair::replicas::{self, Writes};
-use crate::reconcile::repair::{loss, sync};
+use crate::reconcile::repair::{loss, set_aside, sync};
 use crate::time::MonoTime;
 
 /// `REPLICAOF` also closes the monitor's connection, so a replica may appear unreachable for this long afterwards.
@@ -68,8 +68,10 @@ impl Reconfiguration {
     }
 
     pub(crate) fn on_reply(&mut self, cx: &Context<'_>, plan: &Plan, reply: &Reply<'_>) {
-        let is_demotion =
-            matches!(reply.command.operation, Operation::Follow { .. }) && *reply.server == plan.old_address;
+        let is_demotion = matches!(
+            reply.command.operation,
+            Operation::Follow { .. } | Operation::Freeze { .. }
+        ) && *reply.server == plan.old_address;
         if is_demotion && loss::voids_estimate(cx, reply) {
             self.loss.bytes = None
         }
@@ -148,7 +150,7 @@ fn is_awaited(cx: &Context<'_>, replica: &HostPort, need: Need) -> bool {
                         .is_some_and(|facts| facts.is_reachable(cx.now, 1_000)))
         }
         Need::AwaitLink => !is_given_up,
-        Need::Demotion | Need::Correction => true,
+        Need::Demotion | Need::Correction => !set_aside::is_giving_snapshot(cx, replica),
     }
 }
 

@@ -1,7 +1,7 @@
 // The steps of a failover, each as long as it took.
 
 import { h, s } from "./dom.js";
-import { bytes, duration, moment } from "./words.js";
+import { bytes, count, duration, moment } from "./words.js";
 
 const STEPS = {
   "first-miss": "the master misses its first probe",
@@ -51,9 +51,13 @@ function headline(plan) {
   return `${when}${plan.to} took the place of ${plan.from} in ${duration(switched.offset_ms)}`;
 }
 
-function remarks(plan) {
+function remarks(plan, master) {
   const said = [CAUSES[plan.cause] ?? plan.cause];
-  if (plan.outcome !== undefined && plan.to) {
+  const counted = master.set_aside.find((copy) =>
+    copy.failover_epoch === plan.failover_epoch && copy.server === plan.from && copy.writes !== null);
+  if (counted) {
+    said.push(`exactly ${count(counted.writes, "write")} of the old master discarded`);
+  } else if (plan.outcome !== undefined && plan.to) {
     const lost = plan.loss_bound_bytes;
     said.push(lost === 0 ? (plan.cause === "odown" ? "no write is known to be lost" : "no write was lost") : lost === null ? "the loss is unknown" : `estimated loss: ${bytes(lost)}, including an allowance for unseen writes`);
   }
@@ -74,15 +78,22 @@ function picture(plan) {
   return h("ol", { class: "timeline" }, rows);
 }
 
+/** The writes that were copied before their server was overwritten, or could not be; latest first. */
+function setAside(master) {
+  return master.set_aside.length > 0 && h("ul", { class: "earlier", "aria-label": "Writes set aside" },
+    master.set_aside.slice(-4).reverse().map((copy) => h("li", null, `${moment(copy.at)}: ${copy.server} ${copy.summary}`)));
+}
+
 /** The failover that is under way, else the last one; those before it in a line each. */
 export function timeline(master) {
   const [latest, ...earlier] = master.plan ? [master.plan, ...master.history] : master.history;
-  if (!latest) return h("p", { class: "quiet" }, "No failover yet.");
+  if (!latest) return [h("p", { class: "quiet" }, "No failover yet."), setAside(master)];
   return [
     h("p", { class: "headline" }, headline(latest)),
     picture(latest),
-    h("p", { class: "quiet" }, `Failover ${latest.failover_epoch}: ${remarks(latest)}.`),
+    h("p", { class: "quiet" }, `Failover ${latest.failover_epoch}: ${remarks(latest, master)}.`),
+    setAside(master),
     earlier.length > 0 && h("ul", { class: "earlier", "aria-label": "Earlier failovers" },
-      earlier.slice(0, 4).map((plan) => h("li", null, `${headline(plan)}; ${remarks(plan)}`))),
+      earlier.slice(0, 4).map((plan) => h("li", null, `${headline(plan)}; ${remarks(plan, master)}`))),
   ];
 }

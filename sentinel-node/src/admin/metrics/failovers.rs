@@ -76,6 +76,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
     durability(page, all);
     safeguards(page, all);
     last_failover(page, reader);
+    super::set_aside::write(page, reader);
 }
 
 fn durability(page: &mut Page, all: &[Explanation]) {

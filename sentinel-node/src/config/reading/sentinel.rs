@@ -3,6 +3,7 @@
 //! References: sentinel.c `sentinelHandleConfiguration`, `queueSentinelConfig`, `loadSentinelConfigFromQueue`.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 
 use sentinel_core::commit::Fence;
 use sentinel_core::commit::limits::MAX_GROUPS;
@@ -10,9 +11,10 @@ use sentinel_core::commit::options::{QUORUM, ValueKind, option_named};
 use sentinel_core::commit::{GroupOptions, OptionChange};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
+use crate::config::values::kind::memory;
 use crate::config::values::learned::{self, Learned, address, parse_epoch};
 use crate::config::values::lines::{ConfigError, Includes, Line, lenient_number};
-use crate::config::values::types::{Config, MasterConfig, StaleReads};
+use crate::config::values::types::{Config, MasterConfig, SetAsideLimits, StaleReads};
 
 const UNRECOGNIZED: &str = "Unrecognized sentinel configuration statement.";
 const NO_SUCH_MASTER: &str = "No such master with specified name.";
@@ -72,6 +74,10 @@ fn is_global(sub: &str) -> bool {
             | "rewrite-config"
             | "auto-recover"
             | "election-timeout"
+            | "set-aside-max-size"
+            | "set-aside-max-count"
+            | "set-aside-max-age"
+            | "set-aside-timeout"
             | "replay-switch"
             | "alone"
             | "accept-moved-data"
@@ -128,6 +134,7 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
         }
         "auto-recover" => config.sentinel.forbids_auto_recover = !yes_no(line, value, "auto-recover option")?,
         "election-timeout" => config.sentinel.election_timeout_ms = Some(election_timeout(line, value)?),
+        _ if sub.starts_with("set-aside-") => set_aside_limit(&mut config.sentinel.set_aside, line, value)?,
         "replay-switch" => {
             config.sentinel.replay_switch = yes_no(line, value, "replay-switch option")?;
         }
@@ -140,6 +147,34 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
         }
         // `state-config-file` is ignored: the state is in the Raft log and the data directory.
         _ => {}
+    }
+    Ok(())
+}
+
+fn set_aside_limit(limits: &mut SetAsideLimits, line: &Line, value: &str) -> Result<(), ConfigError> {
+    let name = subcommand(line);
+    let invalid = |expected: &str| {
+        line.error(format!(
+            "{name} must be {expected}. To make no copies, use set-aside-max-size 0."
+        ))
+    };
+    let positive = |expected: &str| {
+        value
+            .parse::<NonZeroU64>()
+            .map(u64::from)
+            .map_err(|_| invalid(expected))
+    };
+    match name.as_str() {
+        "set-aside-max-size" => {
+            limits.max_bytes = memory(value)
+                .map_err(|_| invalid("a size, such as 512mb"))?
+                .unsigned_abs();
+        }
+        "set-aside-max-count" => {
+            limits.max_count = positive("a positive number")?.try_into().unwrap_or(usize::MAX)
+        }
+        "set-aside-max-age" => limits.max_age_ms = positive("a positive number of milliseconds")?,
+        _ => limits.timeout_ms = positive("a positive number of milliseconds")?,
     }
     Ok(())
 }

@@ -36,6 +36,7 @@ fn state(names: &[&str]) -> State {
             ledger: None,
             draining: None,
             left_fenced: Default::default(),
+            set_aside: Default::default(),
             stamps: Default::default(),
             history: [].into(),
         };

@@ -149,6 +149,31 @@ impl std::fmt::Debug for AdminConfig {
     }
 }
 
+/// The limits of the copies that this sentinel makes before it overwrites a server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SetAsideLimits {
+    /// `set-aside-max-size`: the size of all copies together; 0 = make none.
+    pub max_bytes: u64,
+    /// `set-aside-max-count`.
+    pub max_count: usize,
+    /// `set-aside-max-age`, in milliseconds.
+    pub max_age_ms: u64,
+    /// `set-aside-timeout`: how long one copy may delay its server, in milliseconds.
+    pub timeout_ms: u64,
+}
+
+impl Default for SetAsideLimits {
+    /// Half of the chart's volume, and a week.
+    fn default() -> Self {
+        Self {
+            max_bytes: 512 * 1024 * 1024,
+            max_count: 100,
+            max_age_ms: 7 * 24 * 3_600 * 1_000,
+            timeout_ms: 60_000,
+        }
+    }
+}
+
 /// Global `sentinel` lines.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct SentinelConfig {
@@ -174,6 +199,8 @@ pub struct SentinelConfig {
     pub forbids_auto_recover: bool,
     /// `election-timeout` in milliseconds, if it is set.
     pub election_timeout_ms: Option<u64>,
+    /// The `set-aside-*` lines.
+    pub set_aside: SetAsideLimits,
     /// `replay-switch`: a new `+switch-master` subscriber first receives each master's last switch.
     pub replay_switch: bool,
     /// `alone`: bootstrap a cluster and enable failover without waiting for other sentinels.

@@ -26,6 +26,7 @@ fn request(method: &str, path: &str, (master, myid): (&str, &str)) -> String {
     let path = path.replace("{name}", master).replace("{master}", master);
     let path = path
         .replace("{myid}", myid)
+        .replace("{number}", "1")
         .replace("{server}", &server.to_string());
     format!("{} {path}?{query}", method.to_uppercase())
 }
@@ -92,7 +93,7 @@ async fn every_route_enforces_its_role_and_validates_input() {
     }
     // These routes need a request body or earlier changes to succeed, and have their own tests.
     unanswered.retain(|path| {
-        !["apply", "rollback", "accept-loss"]
+        !["apply", "rollback", "accept-loss", "{number}", "{number}/delete"]
             .iter()
             .any(|end| path.ends_with(end))
     });

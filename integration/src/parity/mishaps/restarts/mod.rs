@@ -5,6 +5,7 @@
 mod confirmed;
 mod logs;
 pub mod plan;
+mod set_aside;
 mod timeline;
 mod verdict;
 
@@ -23,6 +24,7 @@ use crate::harness::{redis, sample};
 use crate::parity::MAX_EXTRA_OUTAGE;
 pub use plan::Plan;
 use plan::{Event, Exit, Persistence};
+pub use set_aside::Outcomes;
 pub use verdict::RunResult;
 pub use verdict::{Comparison, Limit, compare};
 use verdict::{Fate, LostWrite};
@@ -118,6 +120,7 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
         wrongly_lost: wrongly_lost.collect(),
         master,
         pauses: site.pauses(),
+        set_aside: set_aside::outcomes(&site, plan, &lacking[master])?,
         writes: writes
             .map(|write| (history.ms(write.at), fate(&write.number)))
             .collect(),

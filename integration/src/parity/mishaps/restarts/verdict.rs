@@ -63,6 +63,8 @@ pub struct RunResult {
     pub master: usize,
     /// How often a sentinel paused an isolated master.
     pub pauses: usize,
+    /// What became of the writes that the last master lacks.
+    pub set_aside: super::Outcomes,
     /// Why the group did not recover by itself.
     pub trouble: Option<String>,
     /// A failover went ahead after `data-grace`, without a server that it had waited for.
@@ -137,6 +139,9 @@ impl fmt::Display for RunResult {
         write!(f, "{} lost", self.lost())?;
         if self.wrongly_lost() > 0 {
             write!(f, ", {} confirmed", self.wrongly_lost())?;
+        }
+        for (outcome, count) in &self.set_aside {
+            write!(f, ", {count} {}", outcome.to_lowercase())?;
         }
         if self.pauses > 0 {
             write!(f, ", {} pauses", self.pauses)?;
@@ -334,6 +339,15 @@ impl Comparison {
                 .any(|(.., verdict)| matches!(verdict, Verdict::Ok(limits) if limits.contains(limit)))
         };
         Limit::ALL.into_iter().filter(relies_on)
+    }
+
+    /// What became of the writes that our first run lost.
+    #[must_use]
+    pub fn set_aside(&self) -> super::Outcomes {
+        self.0
+            .first()
+            .map(|(ours, ..)| ours.set_aside.clone())
+            .unwrap_or_default()
     }
 
     /// For each run that differed: when the destroyed writes were made, and the folders that `SENTINEL_TEST_KEEP` keeps.
