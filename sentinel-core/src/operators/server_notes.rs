@@ -25,8 +25,8 @@ enum NoteKind {
     /// The master is parked. The field is a reachable server with more data, if any. `data-park no` then does not release the
     /// master, because its new writes would be lost when that server is promoted.
     Parked(Option<HostPort>),
-    /// The master is parked because it has restarted empty, whatever `data-park` says.
-    ParkedEmpty,
+    /// The master is parked because an unreachable replica would replace it, whatever `data-park` says.
+    ParkedForReplica,
     /// Holds the reason, as `+data-held` words it.
     Protected(&'static str),
     /// A `FAILOVER` command on the master blocks its writes.
@@ -82,7 +82,7 @@ pub(super) fn server_notes(
     let parked = group.lineage.parked.as_ref().map(|_| ServerNote {
         server: group.address.clone(),
         kind: match better_than_master(&view) {
-            None if awaits_lost_data(&view) => NoteKind::ParkedEmpty,
+            None if awaits_lost_data(&view) => NoteKind::ParkedForReplica,
             better => NoteKind::Parked(better.cloned()),
         },
     });
@@ -146,7 +146,7 @@ impl ServerNote {
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self.kind {
-            NoteKind::Parked(_) | NoteKind::ParkedEmpty => "data-parked",
+            NoteKind::Parked(_) | NoteKind::ParkedForReplica => "data-parked",
             NoteKind::Protected(_) => "data-held",
             NoteKind::HandingOver => "master-failover-state",
             NoteKind::Foreign | NoteKind::ForeignMaster | NoteKind::RestartedMaster => "foreign-instance",
@@ -161,7 +161,7 @@ impl ServerNote {
     pub fn text(&self) -> String {
         let server = &self.server;
         match &self.kind {
-            NoteKind::Parked(None) | NoteKind::ParkedEmpty => {
+            NoteKind::Parked(None) | NoteKind::ParkedForReplica => {
                 format!("{server} is read-only because unreachable servers may have more data")
             }
             NoteKind::Parked(Some(better)) => format!("{server} is read-only because {better} has more data"),
@@ -200,7 +200,7 @@ impl ServerNote {
                     "start the unreachable servers, or accept this server's data: sentinelctl set {master} data-park=no"
                 )
             }
-            NoteKind::ParkedEmpty => format!(
+            NoteKind::ParkedForReplica => format!(
                 "start the unreachable servers, or wait for data-grace to pass. To end the wait, lower it: sentinelctl set {master} data-grace=1"
             ),
             NoteKind::Parked(Some(better)) => format!(

@@ -146,6 +146,29 @@ mod needs_root {
         })
     }
 
+    /// On Redis 6.2, the full sync of the first plan leaves the master an old snapshot.
+    #[test]
+    fn a_restarted_master_waits_for_a_replica_that_outlived_it() -> Result<()> {
+        let plans = [
+            (Persistence::Snapshots, Replica::Rewriting, Exit::Kill, 1_000),
+            (Persistence::AofEverysec, Replica::Current, Exit::PowerCut, 3_000),
+        ]
+        .map(|(persistence, replica, exit, after_ms)| {
+            let events = [
+                (0, away(exit, 0, after_ms + 500)),
+                (after_ms, away(Exit::Stop, 1, 6_000)),
+            ];
+            Plan {
+                syncs_at_once: true,
+                down_after_ms: Some(30_000),
+                ..default_plan(persistence, &[replica], &events)
+            }
+        });
+        run_all(&plans, |result| {
+            result.master == 1 && result.keeps_writes_between(-1_000, -100)
+        })
+    }
+
     #[test]
     fn a_replica_that_restarts_empty_does_not_replace_a_stalled_master() -> Result<()> {
         let events = [

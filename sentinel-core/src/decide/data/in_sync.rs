@@ -3,7 +3,8 @@
 use sentinel_proto::HostPort;
 
 use super::GroupView;
-use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot};
+use crate::model::history::Position;
+use crate::model::instance::{ReplicaEnd, ReplicationLink, ReportedRole, ServerSnapshot, Start};
 use crate::time::MonoTime;
 
 /// Redis reports the age of a broken link in whole seconds.
@@ -36,6 +37,30 @@ pub(super) fn is_recorded_in_sync(view: &GroupView<'_>, replica: &HostPort) -> b
 pub(super) fn was_linked(view: &GroupView<'_>, replica: &HostPort) -> bool {
     view.snapshot(replica)
         .is_some_and(|snapshot| snapshot.memory.linked_at.is_some())
+}
+
+/// The position of a replica that outlived the restarted master, and has stopped or restarted itself since. If it is back, that is
+/// what it has loaded.
+pub(super) fn survivor_position(view: &GroupView<'_>, replica: &HostPort) -> Option<Position> {
+    let (master_seen, last) = restarted_master(view)?
+        .memory
+        .predecessor_seen
+        .zip(view.last_snapshot(replica))?;
+    let answered_at = view
+        .instances
+        .get(replica)?
+        .report
+        .as_ref()
+        .map(|report| report.at);
+    let (is_back, answered_at) = (view.snapshot(replica).is_some(), answered_at.unwrap_or_default());
+    let own = ReplicaEnd::of(last, answered_at.max(last.memory.answered_at)).filter(|_| !is_back);
+    let end = own.or_else(|| last.memory.replica_end.as_deref().cloned());
+    let end = end.filter(|end| end.outlived >= master_seen)?;
+    let has_loaded_all = end.left_whole_aof && last.has_aof && view.start(replica) == Some(Start::WithData);
+    match is_back && !has_loaded_all {
+        true => view.position(replica).filter(|_| !is_overwritten(view, last)),
+        false => Some(end.position),
+    }
 }
 
 /// Whether a load has emptied the replica, or it has already copied the restarted master.

@@ -6,12 +6,12 @@
 //! |---|---|
 //! | Was last seen with data, and loaded nothing or an unfinished AOF | A server with data |
 //! | Has an AOF, and `appendfsync always`, connections that closed while it was still answering, or a longer file than the replica's offset explains | The master |
-//! | Any other, while a replica has kept running, was linked until the master's end, and has the last offset seen | That replica |
+//! | Any other, while a replica has outlived it, was linked until the master's end, and has the last offset seen | That replica |
 //! | Any other | The master |
 
 use sentinel_proto::{EvidenceClass, HostPort};
 
-use super::in_sync::{is_recorded_in_sync, stayed_in_sync, was_linked};
+use super::in_sync::{is_recorded_in_sync, stayed_in_sync, survivor_position, was_linked};
 use super::lag::lag_limit;
 use super::selection::best;
 use super::unrelated::{has_foreign_data, is_unrelated};
@@ -201,30 +201,33 @@ fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bo
             .zip(view.position(server));
         both.is_some_and(|(empty_at, own)| view.includes(empty_at, &own))
     };
-    let has_whole_aof = view.snapshot(master).is_some_and(|snapshot| snapshot.has_aof)
-        && (view.settings.is_some_and(|settings| settings.syncs_every_write)
-            || end.is_some_and(|end| end.left_whole_aof)
-            || end
-                .zip(view.position(server))
-                .is_some_and(|(end, own)| end.has_longer_aof_than(&own)));
-    // The last bytes that a sentinel saw may have been on their way when the power failed. The file lacks more.
-    let has_last_offset = || {
-        let recorded = view.record(master).and_then(|record| record.position.as_ref());
-        let last_seen = end.map(|end| &end.position).or(recorded);
-        last_seen.is_some_and(|last_seen| match view.lacks(server, last_seen) {
-            Loss::None => true,
-            Loss::Bytes(bytes) => bytes <= lag_limit(view),
-            Loss::Unknown => false,
-        })
-    };
     let has_kept_running = !view.has_restarted(server) || was_linked(view, server);
+    let survivor = match has_kept_running {
+        true => view.position(server).filter(|_| stayed_in_sync(view, server)),
+        false => survivor_position(view, server),
+    };
     match view.start(master) {
         Some(Start::Empty) => view.has_data(server) && !was_emptied_later(),
-        Some(Start::PossiblyEmpty) => stayed_in_sync(view, server) || is_recorded_in_sync(view, server),
+        Some(Start::PossiblyEmpty) => {
+            survivor.is_some() || stayed_in_sync(view, server) || is_recorded_in_sync(view, server)
+        }
         _ if has_foreign_data(view, master) => has_history,
-        _ if has_whole_aof => false,
-        _ => has_kept_running && stayed_in_sync(view, server) && has_last_offset(),
+        _ => survivor.is_some_and(|position| beats_loaded_data(view, &position)),
     }
+}
+
+/// The table's last three lines, for a replica at `position` that outlived the master.
+fn beats_loaded_data(view: &GroupView<'_>, position: &Position) -> bool {
+    let master = &view.group.address;
+    let end = view.end(master);
+    let has_whole_aof = view.snapshot(master).is_some_and(|snapshot| snapshot.has_aof)
+        && (view.settings.is_some_and(|settings| settings.syncs_every_write)
+            || end.is_some_and(|end| end.left_whole_aof || end.has_longer_aof_than(position)));
+    let recorded = view.record(master).and_then(|record| record.position.as_ref());
+    let last_seen = end.map(|end| &end.position).or(recorded);
+    let lacked = last_seen.and_then(|last_seen| view.chain.excess(last_seen, position, false));
+    // The last bytes that a sentinel saw may have been on their way when the power failed. The file lacks more.
+    !has_whole_aof && lacked.is_some_and(|lacked| lacked.is_exact && lacked.bytes <= lag_limit(view))
 }
 
 /// The replica to detach while the master's process is gone or has not been judged. It would otherwise copy the next process at that
@@ -262,20 +265,32 @@ pub(crate) fn seeks_master(view: &GroupView<'_>, replica: &HostPort) -> bool {
     report.is_some_and(|r| r.follows.as_ref() == Some(&view.group.address) && r.link != ReplicationLink::Up)
 }
 
-/// Whether the master may have restarted empty, and an unreachable replica may still have its data. That replica would replace it on
-/// returning, and so discard every write that it takes meanwhile.
+/// Whether an unreachable replica would replace the restarted master on returning, and so discard every write that it takes
+/// meanwhile. Without a sync delay, that replica would copy the master instead.
 pub(crate) fn awaits_lost_data(view: &GroupView<'_>) -> bool {
     let master = &view.group.address;
-    let has_data = |(server, record): (&HostPort, &Record)| {
+    let is_empty = matches!(view.start(master), Some(Start::Empty | Start::PossiblyEmpty));
+    let has_data = |server: &HostPort, record: &Record| {
         let is_empty = view.last_snapshot(server).map(|last| last.is_empty);
         !is_empty.unwrap_or(record.keys == 0)
             && view.instances.get(server).is_some_and(|facts| facts.priority > 0)
-            && (view.persists(server) || view.may_be_running(server))
+    };
+    let has_more = |position: Position| {
+        let lacked = view
+            .position(master)
+            .and_then(|own| view.chain.excess(&position, &own, false));
+        lacked.map_or_else(|| beats_loaded_data(view, &position), |lacked| lacked.bytes > 0)
+    };
+    // A master that has loaded data suggests that its replicas are persistent too.
+    let would_win = |server: &HostPort| match is_empty {
+        true => {
+            view.end(master).is_none_or(|end| end.empty_at.is_none())
+                && (view.persists(server) || view.may_be_running(server))
+        }
+        false => survivor_position(view, server).is_some_and(has_more),
     };
     view.has_restarted(master)
-        && matches!(view.start(master), Some(Start::Empty | Start::PossiblyEmpty))
-        && view.end(master).is_none_or(|end| end.empty_at.is_none())
-        && view.missing().any(has_data)
+        && (view.missing()).any(|(server, record)| has_data(server, record) && would_win(server))
 }
 
 /// Whether `data-park` applies to the restarted master: an unreachable server may return with more data.

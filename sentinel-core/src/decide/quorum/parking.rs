@@ -1,5 +1,5 @@
-//! Parks a restarted master (makes it read-only and impossible to copy) while an unreachable server may have more data: if it is
-//! empty, or under `data-park yes`. Parking and release are both committed, so any later Raft leader releases a master once the reason is gone.
+//! Parks a restarted master (makes it read-only and impossible to copy) while an unreachable server may have more data: if that
+//! would replace it, or under `data-park yes`. Parking and release are both committed, so any later Raft leader releases a master once the reason is gone.
 
 use sentinel_proto::types::{MasterName, WallTime};
 use smol_str::SmolStr;

@@ -11,10 +11,12 @@ use smol_str::SmolStr;
 
 use crate::time::MonoTime;
 
+mod ends;
 mod snapshot;
 
+pub(crate) use ends::{MasterEnd, ReplicaEnd};
+pub(crate) use snapshot::MAX_CLOCK_SKEW_MS;
 pub use snapshot::{ChangeMark, Memory, ServerSnapshot, Start};
-pub(crate) use snapshot::{MAX_CLOCK_SKEW_MS, MasterEnd};
 
 /// State of a replica's link to its master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -4,6 +4,7 @@ use sentinel_proto::HostPort;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use smol_str::SmolStr;
 
+use super::ends::{MasterEnd, ReplicaEnd};
 use crate::model::history::{Branch, IdChain, Position};
 use crate::time::MonoTime;
 
@@ -11,8 +12,6 @@ use crate::time::MonoTime;
 const UPTIME_ERROR_MS: u64 = 1_100;
 /// How far two clocks may differ, and how far one may be stepped.
 pub(crate) const MAX_CLOCK_SKEW_MS: u64 = 120_000;
-/// What an AOF can gain between two measurements without the replication stream: timestamps, and its own `SELECT`.
-const AOF_EXTRA_BYTES: u64 = 256;
 /// Writes come in bursts, so the mean rate is taken over this long.
 const MEAN_OVER_MS: u64 = 5_000;
 
@@ -75,6 +74,8 @@ pub struct ServerSnapshot {
     pub has_unfinished_aof: bool,
     /// The size of its AOF when all sections were last read.
     pub aof_bytes: u64,
+    /// The bytes that it had received by then.
+    pub received_bytes: u64,
     /// `config_file`, for the admin API.
     pub config_file: SmolStr,
     /// `uptime_in_seconds`.
@@ -102,53 +103,6 @@ pub enum Start {
     WithData,
 }
 
-/// How a master process ended, as far as this sentinel saw.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct MasterEnd {
-    /// Its last seen ID and offset.
-    pub(crate) position: Position,
-    /// Its position when its keys were last counted, if it had none.
-    pub(crate) empty_at: Option<Position>,
-    /// It had an AOF, and its connections closed while it was still answering. Its host was therefore running, and the file
-    /// lacks no write.
-    pub(crate) left_whole_aof: bool,
-    /// Its offset when its AOF was last measured, and that size.
-    aof: Option<(u64, u64)>,
-    /// The least that its successor has loaded from that file.
-    loaded_aof_bytes: u64,
-}
-
-impl MasterEnd {
-    fn of(process: &ServerSnapshot) -> Option<Self> {
-        let last = process
-            .position()
-            .filter(|_| process.role == ReportedRole::Master && !process.is_loading)?;
-        let at = |offset| Position {
-            offset,
-            ..last.clone()
-        };
-        Some(Self {
-            position: at(last.offset.max(process.memory.answered_offset)),
-            empty_at: process.full_info_offset.filter(|_| process.is_empty).map(at),
-            left_whole_aof: process.has_aof && process.memory.has_closed,
-            aof: process
-                .full_info_offset
-                .filter(|_| process.has_aof)
-                .map(|offset| (offset, process.aof_bytes)),
-            loaded_aof_bytes: 0,
-        })
-    }
-
-    /// Whether its AOF is longer than the stream up to `position` explains. It then took writes while it was cut off.
-    pub(crate) fn has_longer_aof_than(&self, position: &Position) -> bool {
-        let aof = self.aof.filter(|_| position.id == self.position.id);
-        aof.is_some_and(|(offset, bytes)| {
-            let explained = bytes.saturating_add(position.offset.saturating_sub(offset));
-            self.loaded_aof_bytes > explained.saturating_add(AOF_EXTRA_BYTES)
-        })
-    }
-}
-
 /// Earlier observations of a process, and of its predecessor at the same address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Memory {
@@ -164,6 +118,10 @@ pub struct Memory {
     pub(crate) has_saved: bool,
     /// When its replication link was last seen up.
     pub(crate) linked_at: Option<MonoTime>,
+    /// When its link was first seen down after that.
+    pub(super) unlinked_at: MonoTime,
+    /// The bytes that it wrote to its AOF for each byte that it received, when that file last grew.
+    pub(super) aof_growth: u64,
     /// It has had no AOF, or may have had a full sync, since it was last seen with no rewrite pending.
     pub(crate) awaits_rewrite: bool,
     /// It has closed this sentinel's connection while it was still answering. A host that has rebooted resets it instead.
@@ -178,6 +136,8 @@ pub struct Memory {
     pub(crate) answered_offset: u64,
     /// The end of the last master that ran at this address before it.
     pub(crate) predecessor_end: Option<Box<MasterEnd>>,
+    /// The end of the last process at this address that replicated, unless this one has too.
+    pub(crate) replica_end: Option<Box<ReplicaEnd>>,
     /// Its predecessor left an unfinished AOF.
     has_outdated_aof: bool,
     /// A process that loaded its predecessor's AOF, and shows no base file, has replayed at least this many changes.
@@ -222,6 +182,9 @@ impl Memory {
                 || predecessor.memory.start.is_none() && predecessor.memory.has_outdated_aof,
             predecessor_seen: Some(seen),
             predecessor_end: end.or_else(|| predecessor.memory.predecessor_end.clone()),
+            replica_end: ReplicaEnd::of(predecessor, seen)
+                .map(Box::new)
+                .or_else(|| predecessor.memory.replica_end.clone()),
             predecessor_had_backlog: match predecessor.has_backlog {
                 Some(false) if is_doubtful && predecessor.memory.linked_at.is_none() => {
                     predecessor.memory.predecessor_had_backlog
@@ -296,6 +259,7 @@ impl ServerSnapshot {
             has_aof: false,
             has_unfinished_aof: false,
             aof_bytes: info.aof_bytes,
+            received_bytes: info.received_bytes,
             config_file: info.config_file.clone().unwrap_or_default(),
             uptime_s: info.uptime_s,
             is_loading: info.loading == Some(true),
@@ -312,11 +276,15 @@ impl ServerSnapshot {
         if memory.start.is_none() {
             memory.start = (!snapshot.is_loading).then(|| Start::of(info, memory));
             if let Some(end) = &mut memory.predecessor_end {
-                end.loaded_aof_bytes = info.aof_bytes.saturating_sub(info.received_bytes);
+                end.measure_loaded_aof(info);
             }
             memory.ready_at = now;
             memory.was_loading |= snapshot.is_loading;
             memory.has_saved = snapshot.loaded_snapshot && info.master_link_up != Some(true);
+        }
+        if let Some(same) = same.filter(|same| same.has_aof && info.aof_bytes > same.aof_bytes) {
+            let received = info.received_bytes.saturating_sub(same.received_bytes).max(1);
+            memory.aof_growth = info.aof_bytes.saturating_sub(same.aof_bytes).div_ceil(received);
         }
         memory.had_data |= !snapshot.is_empty;
         memory.has_closed = false;
@@ -353,8 +321,11 @@ impl ServerSnapshot {
         self.measure_rate(id == self.id, offset.unwrap_or(0), now);
         (self.role, self.id, self.offset, self.at) = (role, id, offset, now);
         self.follows = follows.filter(|_| is_replica);
-        self.is_linked =
+        let is_linked =
             is_replica && info.master_link_up == Some(true) && info.master_sync_in_progress != Some(true);
+        if std::mem::replace(&mut self.is_linked, is_linked) && !is_linked {
+            self.memory.unlinked_at = now;
+        }
         // Redis reports an offset of 1 for a replica that has neither a master connection nor a cached one.
         self.is_unsynced = is_replica && !self.is_linked && info.slave_repl_offset == Some(1);
         self.former = Position::before(info);
@@ -369,6 +340,7 @@ impl ServerSnapshot {
         }
         if self.is_linked {
             (self.memory.linked_at, self.memory.start) = (Some(now), Some(Start::WithData));
+            self.memory.replica_end = None;
             self.memory.awaits_rewrite |= !was_on_this_stream;
         }
     }

@@ -31,7 +31,11 @@ impl World {
     }
 
     fn master_closes(&mut self) -> &mut Self {
-        let facts = self.instances.get_mut(&at(MASTER)).unwrap();
+        self.closes(MASTER)
+    }
+
+    fn closes(&mut self, port: u16) -> &mut Self {
+        let facts = self.instances.get_mut(&at(port)).unwrap();
         Arc::make_mut(facts.snapshot.as_mut().unwrap()).memory.has_closed = true;
         self
     }
@@ -187,6 +191,44 @@ fn an_aof_with_writes_from_a_partition_beats_a_replica_that_seems_current() {
             .see(MASTER, &[AOF, "aof_current_size:1000"])
             .judge(&[AOF, &loaded], &[]);
         assert_eq!(verdict, Some(expected), "{loaded}");
+    }
+}
+
+#[test]
+fn what_scripts_write_after_a_restart_does_not_count_as_loaded() {
+    let mut world = World::with_aof();
+    world.see(MASTER, &[AOF, "aof_current_size:1000 total_net_input_bytes:100"]);
+    let loaded = "aof_current_size:5000 total_net_input_bytes:500";
+    assert_eq!(world.judge(&[AOF, loaded], &[]), Some(Verdict::Stale));
+}
+
+#[test]
+fn a_replica_that_outlived_the_master_is_awaited_and_wins_after_its_own_restart() {
+    for (loaded, returned) in [
+        (OLD_SNAPSHOT, OLD_SNAPSHOT),
+        (
+            AOF,
+            "aof_enabled:1 aof_base_size:89 master_replid:y master_repl_offset:0",
+        ),
+    ] {
+        for has_outlived in [true, false] {
+            let mut world = if loaded == AOF {
+                World::with_aof()
+            } else {
+                World::new()
+            };
+            world.now = world.now.plus(5_000);
+            world.see(MASTER, &[loaded]).kill(TWO);
+            world
+                .see(ONE, &[if has_outlived { CUT_OFF } else { LINKED }, loaded])
+                .closes(ONE)
+                .kill(ONE);
+            world.see(MASTER, &[RESTARTED, NO_HISTORY, loaded]);
+            let expected = |verdict| Some(if has_outlived { verdict } else { Verdict::Keep });
+            assert_eq!(verdict(&world.view()), expected(Verdict::Park), "{loaded}");
+            world.replica_restarts(ONE, &[returned]);
+            assert_eq!(verdict(&world.view()), expected(Verdict::Stale), "{loaded}");
+        }
     }
 }
 
