@@ -104,7 +104,8 @@ class Cluster:
         lines = [f"port {PORT}", "protected-mode no"]
         first = f"{ADDRESS[SERVERS[0]]} {self.port}"
         if host in SERVERS:
-            lines += ['save ""', "shutdown-on-sigterm save now", "repl-diskless-sync-delay 0"]
+            # No snapshot is ever due, but nothing is set aside from a server with `save ""`.
+            lines += ["save 86400 1", "shutdown-on-sigterm save now", "repl-diskless-sync-delay 0"]
             lines.append("enable-debug-command yes")
             if self.conditions.aof:
                 lines += ["appendonly yes", "shutdown-on-sigterm save now force"]

@@ -58,7 +58,7 @@ def intervene(cluster: Cluster) -> str:
 
 
 def _node_view(host: str, mode: str) -> str:
-    why = _why(host)
+    why = admin(host, "why")
     state = (why.get("durability") or {}).get("state")
     report = f"{host}: {json.dumps(why)}"
     if state == "void":
@@ -70,9 +70,9 @@ def _node_view(host: str, mode: str) -> str:
     return _redis_view(host)
 
 
-def _why(host: str) -> Any:
+def admin(host: str, route: str) -> Any:
     with inside(host), closing(HTTPConnection("127.0.0.1", ADMIN_PORT, timeout=5)) as connection:
-        connection.request("GET", f"/v1/masters/{NAME}/why")
+        connection.request("GET", f"/v1/masters/{NAME}/{route}")
         response = connection.getresponse()
         if response.status != 200:
             raise Unhealthy(f"{host}: {response.read().decode()}")

@@ -5,11 +5,14 @@ from collections.abc import Callable
 from itertools import pairwise
 from pathlib import Path
 
+import set_aside
 from checker import check, load
 
 TITLES = {"sentinel": "Redis Sentinel", "async": "async", "fence": "async, fenced", "sync": "sync"}
 # A longer gap between acknowledged writes, over all clients, is an outage.
 OUTAGE_SECONDS = 0.5
+# The prefix of the counts of what became of lost writes.
+FATE = "  "
 ROWS: dict[str, Callable[[Counter[str]], str]] = {
     "Faults": lambda n: f"{n['faults']:,}",
     "Acknowledged writes": lambda n: f"{n['add']:,}",
@@ -30,6 +33,7 @@ def tally(shard: Path) -> Counter[str]:
     verdict = check(history)
     counts: Counter[str] = Counter(op["op"] for op in history if op["ok"])
     counts.update(lost=len(verdict.lost), stale=len(verdict.stale), dirty=len(verdict.dirty))
+    counts.update({FATE + fate: count for fate, count in set_aside.outcomes(history, outcomes).items()})
     for name in ("interventions", "single", "healed", "stalled"):
         counts[name] = sum(outcome[name] for outcome in outcomes)
     start, end = outcomes[0]["start"], outcomes[-1]["end"]
@@ -47,11 +51,15 @@ def needed_operator(root: Path, mode: str) -> set[int]:
 def table(totals: dict[str, Counter[str]]) -> str:
     rows = [("", [TITLES[mode] for mode in totals])]
     rows += [(title, [cell(counts) for counts in totals.values()]) for title, cell in ROWS.items()]
+    fates = sorted({name for counts in totals.values() for name in counts if name.startswith(FATE)})
+    rows[4:4] = [(fate, [f"{counts[fate]:,}" for counts in totals.values()]) for fate in fates]
     return "\n".join(f"{title:42}" + "".join(f"{cell:>16}" for cell in cells) for title, cells in rows)
 
 
 def failures(mode: str, counts: Counter[str]) -> list[str]:
     conditions = {"no writes or no reads were answered": not (counts["add"] and counts["read"])}
+    if mode != "sentinel":
+        conditions["discarded writes were not set aside"] = counts[FATE + set_aside.UNEXPLAINED] > 0
     if mode == "sync":
         conditions |= {
             "confirmed writes were lost": counts["lost"] > 0,

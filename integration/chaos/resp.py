@@ -10,8 +10,8 @@ PORT = 6379
 
 
 class Connection:
-    def __init__(self, address: str, timeout: float) -> None:
-        self.socket = socket.create_connection((address, PORT), min(timeout, 1))
+    def __init__(self, connected: socket.socket, timeout: float = 5) -> None:
+        self.socket = connected
         self.socket.settimeout(timeout)
         self.replies = self.socket.makefile("rb")
 
@@ -43,8 +43,12 @@ class Connection:
         return data[:-2].decode("latin-1")
 
 
+def connect(address: str, timeout: float) -> Connection:
+    return Connection(socket.create_connection((address, PORT), min(timeout, 1)), timeout)
+
+
 def call(host: str, command: str, timeout: float = 5) -> Any:
-    with closing(Connection(ADDRESS[host], timeout)) as connection:
+    with closing(connect(ADDRESS[host], timeout)) as connection:
         return connection.call(command)
 
 

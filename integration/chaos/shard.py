@@ -9,12 +9,14 @@ import json
 import time
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from pathlib import Path
+from typing import Any
 
 import conditions
 import network
 from cluster import Cluster, wait_for
 from health import Held, Unhealthy, healthy_master, intervene
 from schedule import SENTINELS, SERVER_ROLES, Fault, Step, draw
+from set_aside import Copies
 from workload import Workload
 
 # Seconds until the operator acts: on a group that does not heal, and on one that asks for a decision.
@@ -32,10 +34,11 @@ class Shard:
     def __init__(self, cluster: Cluster, workload: Workload) -> None:
         self.cluster, self.workload = cluster, workload
         self.master = network.SERVERS[0]
+        self.copies = Copies(cluster)
         self.scale = cluster.conditions.scale
         self.turns = itertools.cycle(zip(network.SERVERS, SENTINELS, strict=True))
 
-    def run(self, number: int, fault: Fault) -> dict[str, float]:
+    def run(self, number: int, fault: Fault) -> dict[str, Any]:
         log(f"fault {number}; master is {self.master}; {fault}")
         start = time.monotonic()
         with self._infrastructure(fault):
@@ -57,7 +60,7 @@ class Shard:
             "single": fault.single_server,
             "healed": fault.single_server and recovered and not interventions,
             "stalled": not recovered,
-        }
+        } | self.copies.after(fault, self.master)
 
     def heals(self) -> bool:
         start = last_unheld = time.monotonic()

@@ -2,6 +2,7 @@
 
 import unittest
 
+import set_aside
 from checker import Operation, Verdict, check
 
 
@@ -43,3 +44,11 @@ class CheckerTest(unittest.TestCase):
 
     def test_unfinished_history_is_refused(self) -> None:
         self.assertRaises(ValueError, check, [add(0, 7)])
+
+    def test_lost_write_counts_once_for_the_fault_that_lost_it(self) -> None:
+        history = [add(0, 0), add(0, 1), add(0, 2), add(0, 3, ok=False), add(9, 4)]
+        evidence = [
+            {"read_at": 5, "members": [[0, 1]], "copied": [[1, 2], [3, 4]], "rest": "first"},
+            {"read_at": 20, "members": [], "copied": [], "rest": "second"},
+        ]
+        self.assertEqual(set_aside.outcomes(history, evidence), {set_aside.SAVED: 1, "first": 1, "second": 2})

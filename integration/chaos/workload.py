@@ -17,7 +17,7 @@ from typing import Any, TextIO
 
 from cluster import NAME
 from network import inside
-from resp import Connection, call
+from resp import Connection, call, connect
 from schedule import PROXIES, SENTINELS
 
 KEY = "members"
@@ -49,15 +49,15 @@ class Workload:
 
     def read_final(self, master: str) -> None:
         start = time.monotonic()
-        ranges = _ranges(call(master, f"GET {KEY}"))
-        self._record({"op": "final", "start": start, "ok": True, "ranges": ranges})
+        members = ranges(call(master, f"GET {KEY}"))
+        self._record({"op": "final", "start": start, "ok": True, "ranges": members})
 
     def _client(self, host: str, op: str, timeout: float) -> None:
         rng = Random(f"{host} {op} {timeout}")
         value = None
         with inside(host):
             while not self.stop.wait(0.05):
-                with suppress(OSError), closing(Connection(self._address(rng), timeout * self.scale)) as connection:
+                with suppress(OSError), closing(connect(self._address(rng), timeout * self.scale)) as connection:
                     if not self.uses_proxy and connection.call("ROLE")[0] != "master":
                         continue
                     while not self.stop.wait(rng.uniform(0, 0.2)):
@@ -79,7 +79,7 @@ class Workload:
         entry: dict[str, Any] = {"op": "read", "host": host, "start": time.monotonic(), "ok": False}
         try:
             if value is None:
-                entry["ranges"] = _ranges(connection.call(f"GET {KEY}"))
+                entry["ranges"] = ranges(connection.call(f"GET {KEY}"))
             else:
                 entry.update(op="add", value=value)
                 connection.call(f"SETBIT {KEY} {value} 1")
@@ -94,7 +94,7 @@ class Workload:
             print(line, file=self.history)
 
 
-def _ranges(bitmap: str | None) -> list[tuple[int, int]]:
+def ranges(bitmap: str | None) -> list[tuple[int, int]]:
     data = (bitmap or "").encode("latin-1")
     bits = f"{int.from_bytes(data, 'big'):0{len(data) * 8}b}"
     return [run.span() for run in re.finditer("1+", bits)]

@@ -369,6 +369,27 @@ mod tests {
     }
 
     #[test]
+    fn what_was_set_aside_is_stored() {
+        use sentinel_core::model::set_aside::{Failure, SetAside};
+        let mut state = with(&monitor());
+        let group = Arc::make_mut(state.groups.values_mut().next().unwrap());
+        let record = SetAside {
+            server: HostPort::new("10.0.0.2", 6379),
+            run_id: "r".into(),
+            position: None,
+            was_replica: true,
+            sentinel: sentinel_proto::SentinelId::new("a".repeat(40)).unwrap(),
+            at: sentinel_proto::WallTime(5),
+            config_epoch: 1,
+            failover_epoch: Some(1),
+            is_current: true,
+            result: Some(Failure::Disk.with("full")),
+        };
+        group.set_aside.insert(1, record);
+        assert_eq!(decode(&encode(&state).unwrap()).unwrap(), state);
+    }
+
+    #[test]
     fn protection_is_stored() {
         let mut state = with(&monitor());
         let group = Arc::make_mut(state.groups.get_mut(&MasterName::new("m").unwrap()).unwrap());

@@ -35,6 +35,7 @@ pub mod scenario;
 pub mod sentinel;
 mod set_aside;
 pub mod time;
+pub mod tmpfs;
 pub mod wait;
 pub mod watch;
 pub mod writer;

@@ -13,50 +13,11 @@ use integration::harness::process::{Process, tail};
 use integration::harness::resp::Client;
 use integration::harness::sentinel::GROUP;
 use integration::harness::sentinel::Program;
+use integration::harness::tmpfs::Tmpfs;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// A small file system in memory, unmounted when dropped.
-struct Tmpfs {
-    path: PathBuf,
-}
-
-impl Tmpfs {
-    /// `None` where this process may not mount.
-    fn mount(path: &Path, size: &str) -> Option<Self> {
-        integration::harness::needs::declared("root");
-        let done = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", &format!("size={size},mode=755"), "tmpfs"])
-            .arg(path)
-            .output()
-            .ok()?;
-        done.status.success().then(|| Self {
-            path: path.to_path_buf(),
-        })
-    }
-
-    fn remount_read_only(&self) -> Result<()> {
-        let done = Command::new("mount")
-            .args(["-o", "remount,ro"])
-            .arg(&self.path)
-            .output()
-            .context("mount")?;
-        ensure!(
-            done.status.success(),
-            "remount: {}",
-            String::from_utf8_lossy(&done.stderr)
-        );
-        Ok(())
-    }
-}
-
-impl Drop for Tmpfs {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(&self.path).output();
-    }
-}
 
 /// The contents of all files under `folder`, except the lock file, which names the last process that opened it.
 fn snapshot(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {

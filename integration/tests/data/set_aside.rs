@@ -1,6 +1,6 @@
 //! Tests that the writes which a failover discards are copied before their server is overwritten. `REDIS_SERVER` selects the server.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -13,6 +13,8 @@ use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 use serde_json::Value;
+
+mod faults;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -124,10 +126,13 @@ fn holder(cluster: &Cluster, attempt: &Value) -> Result<usize> {
         .context("no sentinel has it")
 }
 
-fn files(cluster: &Cluster, node: usize) -> Result<usize> {
+fn directory(cluster: &Cluster, node: usize) -> Result<PathBuf> {
     let node = cluster.node(node)?;
-    let dir = node.dir().join(format!("raft-{}/set-aside", node.port()));
-    Ok(std::fs::read_dir(dir).map_or(0, Iterator::count))
+    Ok(node.dir().join(format!("raft-{}/set-aside", node.port())))
+}
+
+fn files(cluster: &Cluster, node: usize) -> Result<usize> {
+    Ok(std::fs::read_dir(directory(cluster, node)?).map_or(0, Iterator::count))
 }
 
 /// Runs shell commands in the deployment's folder, with `sentinelctl` pointing at a sentinel.
@@ -309,23 +314,30 @@ fn the_guide_puts_lost_jobs_back() {
     });
 }
 
+/// Prepares the servers, and gives the last one priority 0. Returns the master and both replicas.
+fn with_unpromotable_replica(cluster: &mut Cluster) -> Result<(u16, u16, u16)> {
+    let old = cluster.master_port()?;
+    let (behind, ahead) = (cluster.ports_except(old)[0], cluster.ports_except(old)[1]);
+    exec(cluster, ahead, &["CONFIG", "SET", "replica-priority", "0"])?;
+    exec(cluster, ahead, &["CONFIG", "REWRITE"])?;
+    prepare(cluster)?;
+    wait_for("the sentinels know its priority", TIMEOUT, || {
+        cluster.nodes.iter().try_for_each(|node| {
+            ensure!(
+                node.instances("REPLICAS", GROUP)?
+                    .iter()
+                    .any(|replica| replica["slave-priority"] == "0")
+            );
+            Ok(())
+        })
+    })?;
+    Ok((old, behind, ahead))
+}
+
 #[test]
 fn a_replica_that_may_not_be_promoted_is_copied_once_and_takes_no_write() {
     scenario("a_replica_is_copied", options(&[]), |cluster| {
-        let old = cluster.master_port()?;
-        let (behind, ahead) = (cluster.ports_except(old)[0], cluster.ports_except(old)[1]);
-        exec(cluster, ahead, &["CONFIG", "SET", "replica-priority", "0"])?;
-        prepare(cluster)?;
-        wait_for("the sentinels know its priority", TIMEOUT, || {
-            cluster.nodes.iter().try_for_each(|node| {
-                ensure!(
-                    node.instances("REPLICAS", GROUP)?
-                        .iter()
-                        .any(|replica| replica["slave-priority"] == "0")
-                );
-                Ok(())
-            })
-        })?;
+        let (old, behind, ahead) = with_unpromotable_replica(cluster)?;
         let new = lose(
             cluster,
             &[behind],
@@ -576,101 +588,4 @@ fn an_old_copy_expires() {
             Ok(())
         },
     );
-}
-
-/// These need Redis 7.0 or later.
-mod slow_snapshots {
-    use super::*;
-
-    /// Restarts an old master whose snapshot takes six seconds, and waits until it is parked for that. Returns the copying sentinel too.
-    fn begin(cluster: &mut Cluster) -> Result<(u16, u16, usize)> {
-        let (old, new) = crash_with_a_longer_aof(cluster)?;
-        let server = cluster.server_at_mut(old)?;
-        server.write(&format!("{}\nrdb-key-save-delay 500000\n", server.text()?))?;
-        server.restart()?;
-        let attempt = wait_for("it is parked for its snapshot", TIMEOUT, || {
-            ensure!(
-                cluster
-                    .server_at(old)?
-                    .info("replication")?
-                    .get("master_port")
-                    .is_some_and(|port| port == "0")
-            );
-            copies(cluster, 0)?.pop().context("no attempt")
-        })?;
-        let copier = holder(cluster, &attempt)?;
-        let early = sentinelctl(cluster, copier, &["set-aside", GROUP, "get", "1"])?;
-        ensure!(early.status == 1 && early.text.is_empty() && early.errors.contains("is being copied"));
-        exec(cluster, new, &["SET", "meanwhile", "1"])?;
-        Ok((old, new, copier))
-    }
-
-    #[test]
-    fn another_sentinel_repeats_the_copy_of_a_dead_one() {
-        scenario("a_dead_copier", options(&[]), |cluster| {
-            let (old, new, copier) = begin(cluster)?;
-            cluster.node_mut(copier)?.kill()?;
-            let attempt = only_attempt(cluster, old, new)?;
-            ensure!(
-                cluster
-                    .node(holder(cluster, &attempt)?)?
-                    .logged("fell silent during the copy")
-                    == 1
-            );
-            expect_snapshot(cluster, &attempt, 12)
-        });
-    }
-
-    #[test]
-    fn a_copier_that_restarts_begins_again() {
-        scenario("a_restarted_copier", options(&[]), |cluster| {
-            let (old, new, _) = begin(cluster)?;
-            let nodes = cluster.stop_sentinels()?;
-            cluster.start_sentinels(&nodes)?;
-            let attempt = only_attempt(cluster, old, new)?;
-            expect_snapshot(cluster, &attempt, 12)
-        });
-    }
-
-    #[test]
-    fn a_server_that_dies_during_its_copy_is_copied_when_it_returns() {
-        scenario("a_dead_server", options(&[]), |cluster| {
-            let (old, new, _) = begin(cluster)?;
-            kill(cluster, old)?;
-            cluster.server_at_mut(old)?.restart()?;
-            let attempt = only_attempt(cluster, old, new)?;
-            expect_snapshot(cluster, &attempt, 12)
-        });
-    }
-
-    #[test]
-    fn a_copy_does_not_delay_the_next_failover() {
-        scenario("a_dead_new_master", options(&[]), |cluster| {
-            let (old, new, _) = begin(cluster)?;
-            let third = cluster
-                .ports_except(old)
-                .into_iter()
-                .find(|port| *port != new)
-                .unwrap();
-            wait_keys(cluster, third, 11)?;
-            kill(cluster, new)?;
-            ensure!(cluster.wait_new_master(new, TIMEOUT)? == third);
-            cluster.wait_replica(old, third, TIMEOUT)?;
-            let attempt = copies(cluster, 0)?.remove(0);
-            expect_snapshot(cluster, &attempt, 12)
-        });
-    }
-
-    #[test]
-    fn a_copy_that_takes_too_long_is_given_up() {
-        scenario(
-            "a_slow_copy",
-            options(&["sentinel set-aside-timeout 3000"]),
-            |cluster| {
-                let (old, new, _) = begin(cluster)?;
-                ensure!(only_attempt(cluster, old, new)?["reason"] == "timed-out");
-                Ok(())
-            },
-        );
-    }
 }

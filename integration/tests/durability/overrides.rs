@@ -85,25 +85,48 @@ fn writes_after_an_override_are_guaranteed_again() {
     });
 }
 
+/// Restarts all servers. Only server 0 has the new value of `key`.
+fn restart_with_one_longer_aof(group: &mut Group) -> Result<()> {
+    group.start_sentinels("sync")?;
+    group.await_state("healthy")?;
+    group.server_cmd(0, "SET key old")?;
+    for server in 0..3 {
+        wait("the key is replicated", || {
+            contains(group.server_cmd(server, "GET key")?, "old")
+        })?;
+        group.server_cmd(server, "CONFIG SET appendfsync always appendonly yes")?;
+        group.await_info(server, "aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0")?;
+    }
+    group.cut(0, 1);
+    group.cut(0, 2);
+    group.server_cmd(0, "SET key new")?;
+    (0..3).try_for_each(|server| group.kill(server))?;
+    (0..3).try_for_each(|server| group.start(server, Some(server), "--appendonly yes"))?;
+    group.expect_blocked(0, "has restarted")
+}
+
+#[test]
+fn accept_loss_sets_aside_what_it_gives_up() {
+    with_servers(|group| {
+        restart_with_one_longer_aof(group)?;
+        group.await_state("held")?;
+        group.sentinel_cmd("ACCEPT-LOSS", &group.host_port(1))?.text()?;
+        group.recover()?;
+        contains(group.server_cmd(1, "GET key")?, "old")?;
+        let (_, copies) = group.cli(&format!("set-aside {GROUP}"))?;
+        let last = group.relays[0].address();
+        ensure!(
+            (copies.lines()).any(|line| line.contains(&last) && line.contains("snapshot")),
+            "{copies}"
+        );
+        Ok(())
+    });
+}
+
 #[test]
 fn accept_loss_keeps_the_last_master_when_offsets_are_lost() {
     with_servers(|group| {
-        group.start_sentinels("sync")?;
-        group.await_state("healthy")?;
-        group.server_cmd(0, "SET key old")?;
-        for server in 0..3 {
-            wait("the key is replicated", || {
-                contains(group.server_cmd(server, "GET key")?, "old")
-            })?;
-            group.server_cmd(server, "CONFIG SET appendfsync always appendonly yes")?;
-            group.await_info(server, "aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0")?;
-        }
-        group.cut(0, 1);
-        group.cut(0, 2);
-        group.server_cmd(0, "SET key new")?;
-        (0..3).try_for_each(|server| group.kill(server))?;
-        (0..3).try_for_each(|server| group.start(server, Some(server), "--appendonly yes"))?;
-        group.expect_blocked(0, "has restarted")?;
+        restart_with_one_longer_aof(group)?;
         let last = group.relays[0].address();
         let (_, predicted) = group.cli(&format!("accept-loss {GROUP} --dry-run"))?;
         group.await_state("held")?;
