@@ -187,6 +187,32 @@ fn expect_snapshot(cluster: &mut Cluster, attempt: &Value, count: i64) -> Result
     Ok(())
 }
 
+/// Checks how a sentinel that does not have it shows the tail of the next test.
+fn expect_readable(cluster: &Cluster, other: usize, number: &str) -> Result<()> {
+    let ctl = |args: &[&str]| {
+        Ok::<_, anyhow::Error>(sentinelctl(cluster, other, &[&["set-aside", GROUP], args].concat())?.text)
+    };
+    ensure!(ctl(&["keys", number])? == "3 first\n5 \"\\x1b[2J\"\n5 binary\n5 counter\n");
+    let shown = ctl(&["show", number])?;
+    ensure!(
+        shown.starts_with("SELECT 3\nSET first \"a b\"\nSELECT 5\nMULTI\n")
+            && shown.contains("\"\\xff\\x00\"")
+    );
+    ensure!(ctl(&[])?.contains("had exactly 5 writes"));
+    ensure!(
+        sentinelctl(cluster, other, &["timeline", GROUP])?
+            .text
+            .contains("had exactly 5 writes")
+    );
+    let path = format!("/v1/masters/{GROUP}/set-aside/{number}");
+    ensure!(
+        get(cluster.node(other)?.admin_port(), &path)?.0 == 401,
+        "it needs no token"
+    );
+    ensure!(cluster.node(other)?.logged("+set-aside slave") == 1);
+    Ok(())
+}
+
 #[test]
 fn a_tail_replays_with_its_databases_transactions_and_scripts() {
     scenario("a_tail_replays", options(&[]), |cluster| {
@@ -221,27 +247,7 @@ fn a_tail_replays_with_its_databases_transactions_and_scripts() {
         );
         let (holder, number) = (holder(cluster, &attempt)?, attempt["number"].to_string());
         let other = (holder + 1) % 3;
-        let ctl = |args: &[&str]| {
-            Ok::<_, anyhow::Error>(sentinelctl(cluster, other, &[&["set-aside", GROUP], args].concat())?.text)
-        };
-        ensure!(ctl(&["keys", &number])? == "3 first\n5 \"\\x1b[2J\"\n5 binary\n5 counter\n");
-        let shown = ctl(&["show", &number])?;
-        ensure!(
-            shown.starts_with("SELECT 3\nSET first \"a b\"\nSELECT 5\nMULTI\n")
-                && shown.contains("\"\\xff\\x00\"")
-        );
-        ensure!(ctl(&[])?.contains("had exactly 5 writes"));
-        ensure!(
-            sentinelctl(cluster, other, &["timeline", GROUP])?
-                .text
-                .contains("had exactly 5 writes")
-        );
-        let path = format!("/v1/masters/{GROUP}/set-aside/{number}");
-        ensure!(
-            get(cluster.node(other)?.admin_port(), &path)?.0 == 401,
-            "it needs no token"
-        );
-        ensure!(cluster.node(other)?.logged("+set-aside slave") == 1);
+        expect_readable(cluster, other, &number)?;
 
         let nodes = cluster.stop_sentinels()?;
         cluster.start_sentinels(&nodes)?;

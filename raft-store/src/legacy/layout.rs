@@ -3,7 +3,7 @@
 //! bincode is positional, so a type needs an old copy here if a field or variant has since been inserted. Types that were
 //! only extended at the end are decoded directly.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
@@ -45,7 +45,7 @@ pub(super) struct OldGroup {
     pub(super) config_epoch: u64,
     pub(super) replicas: BTreeMap<HostPort, KnownReplica>,
     pub(super) plan: Option<Plan>,
-    pub(super) history: VecDeque<ClosedPlan>,
+    pub(super) history: Vec<ClosedPlan>,
     pub(super) lineage: OldLineage,
 }
 

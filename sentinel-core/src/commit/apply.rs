@@ -404,13 +404,13 @@ pub(super) fn close(
         outcome: outcome.clone(),
         replica: plan.phase.replica().cloned(),
     };
-    group.history.push_back(ClosedPlan {
+    group.history.push(ClosedPlan {
         plan: *plan,
         outcome: outcome.clone(),
         loss_bound_bytes,
     });
     while group.history.len() > HISTORY_LENGTH {
-        group.history.pop_front();
+        group.history.remove(0);
     }
     Ok(vec![change])
 }

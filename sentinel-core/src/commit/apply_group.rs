@@ -70,7 +70,7 @@ fn monitor(
         // Scripts send the same MONITOR to each sentinel: the repeats are fine, also after a failover moved the address.
         let first = known
             .history
-            .front()
+            .first()
             .map_or(&known.address, |closed| &closed.plan.old_address);
         let same_address = known.address == *address || first == address;
         let same = same_address && known.options.odown_quorum == options.odown_quorum;

@@ -227,7 +227,7 @@ pub struct Group {
     /// The failover in progress, if any. Boxed, because it would be half of the struct's size and most groups have none.
     pub plan: Option<Box<Plan>>,
     /// Finished failovers, oldest first, at most [`HISTORY_LENGTH`].
-    pub history: VecDeque<ClosedPlan>,
+    pub history: Vec<ClosedPlan>,
     /// The replication history and server records, which distinguish the group's servers from unrelated ones.
     pub lineage: Arc<Lineage>,
     /// Planned maintenance by server, possibly expired; see [`Self::downtime`]. Stored apart from the group.

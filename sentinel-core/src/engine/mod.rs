@@ -33,7 +33,7 @@ use crate::decide::groups::proposal::{Proposer, Proposing};
 use crate::decide::groups::schedule::Schedule;
 use crate::decide::groups::tilt::Tilt;
 use crate::decide::groups::unreachable::Unreachable;
-use crate::decide::groups::{GroupObservations, GroupsEffect, GroupsInput, Times};
+use crate::decide::groups::{CopyProgress, GroupObservations, GroupsEffect, GroupsInput, Times};
 use crate::decide::quorum::{next_to_forget, take_hello};
 use crate::model::instance::{InstanceFacts, Progress};
 use crate::observe::monitor::{Conditions, MANY_GROUPS, Periods};
@@ -245,13 +245,7 @@ impl Engine {
             GroupsInput::Ask { number, requested } => self.take_request(number, requested, effects),
             GroupsInput::Surveyed(name, survey) => self.edit(name, |group| group.surveyed.update(survey)),
             GroupsInput::Drained(name, failover_epoch) => self.take_drained(name, failover_epoch),
-            GroupsInput::Copied(name, number, progress) => {
-                self.reconciler
-                    .get(&name)
-                    .into_iter()
-                    .for_each(|group| group.on_copied(number, progress.clone()));
-                Touched::One(name)
-            }
+            GroupsInput::Copied(name, number, progress) => self.take_copied(name, number, progress),
             GroupsInput::Arm(crashes) => {
                 self.core.armed_crashes = crashes;
                 Touched::All
@@ -262,6 +256,13 @@ impl Engine {
             }
             GroupsInput::Timer => Touched::Some(self.core.schedule.due(now)),
         }
+    }
+
+    fn take_copied(&mut self, name: MasterName, number: u64, progress: CopyProgress) -> Touched {
+        if let Some(reconciler) = self.reconciler.get(&name) {
+            reconciler.on_copied(number, progress);
+        }
+        Touched::One(name)
     }
 
     fn take_departure(&mut self, name: MasterName, address: &HostPort) -> Touched {

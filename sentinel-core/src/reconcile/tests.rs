@@ -397,7 +397,7 @@ fn a_replica_that_dies_between_choice_and_promotion_is_given_up_within_a_second(
     world.open(ME, false, Some(at(6380)));
     world.run(1_000);
     assert_eq!(world.group().address, at(6381), "{}", world.transcript);
-    let failed = &world.group().history.back().map_or_else(
+    let failed = &world.group().history.last().map_or_else(
         || world.group().plan.as_deref().unwrap().failed.clone(),
         |closed| closed.plan.failed.clone(),
     );

@@ -132,23 +132,17 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
         });
         let observers: Vec<Observer> = observers.collect();
         let explained = (admin.why)(Some(group.name.clone())).await.unwrap_or_default();
-        findings.extend(
-            explained
-                .iter()
-                .filter_map(|explained| explained.obstacle.as_ref())
-                .map(|obstacle| Finding {
-                    master: group.name.to_string(),
-                    code: obstacle.name().to_owned(),
-                    about: group.name.to_string(),
-                    what: obstacle.text(),
-                    why: "the master would not be replaced if it failed now".to_owned(),
-                    remedy: super::members::remedy(
-                        &super::snapshot::reader(context).view.members.load(),
-                        &group.name,
-                        obstacle,
-                    ),
-                }),
-        );
+        let obstacles = explained
+            .iter()
+            .filter_map(|explained| explained.obstacle.as_ref());
+        findings.extend(obstacles.map(|obstacle| Finding {
+            master: group.name.to_string(),
+            code: obstacle.name().to_owned(),
+            about: group.name.to_string(),
+            what: obstacle.text(),
+            why: "the master would not be replaced if it failed now".to_owned(),
+            remedy: super::members::remedy(&context.view.members.load(), &group.name, obstacle),
+        }));
         let mut found = preflight(&state, group, &surveyed, &observers, context.clock.wall());
         let safeguards = explained.iter().flat_map(|explained| &explained.safeguards);
         found.extend(safeguards.filter_map(|safeguard| safeguard.finding(group)));

@@ -132,7 +132,7 @@ async fn resolved(context: &Context, master: &MasterName, address: HostPort) -> 
     let known = || {
         let state = context.view.state.load();
         let group = state.groups.get(master)?;
-        let first = group.history.front().map(|closed| &closed.plan.old_address);
+        let first = group.history.first().map(|closed| &closed.plan.old_address);
         let mut known = std::iter::once(&group.address).chain(first);
         known.find(|known| names.same(known, &address)).cloned()
     };

@@ -348,7 +348,7 @@ fn state_of(masters: &[MasterConfig]) -> State {
             left_fenced: Default::default(),
             set_aside: Default::default(),
             stamps: Default::default(),
-            history: std::collections::VecDeque::new(),
+            history: Vec::new(),
         };
         state.groups.insert(master.name.clone(), Arc::new(group));
     }

@@ -132,11 +132,8 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let (clients, shared) = (runtimes.0, (&clock, &stop));
     let view_and_hub = (Arc::clone(&view), hub);
     let (context, requests) = context(settings, rewrites, view_and_hub, control, &peers, shared, clients);
-    let queries = (
-        actors.why_port(&context.view),
-        peers.reachability_port(),
-        peers.copy_reader(),
-    );
+    let why = actors.why_port(&context.view);
+    let queries = (why, peers.reachability_port(), peers.copy_reader());
     listeners.serve(&context, &config, counters::install(), queries, outgoing.clone());
     super::password_files::watch(&config, &context, &outgoing).context("cannot watch for SIGHUP")?;
     notify_ready();

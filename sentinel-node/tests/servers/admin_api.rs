@@ -12,7 +12,6 @@ mod changes;
 mod every_route;
 mod servers;
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -139,7 +138,7 @@ fn with_history(server: &Server) {
     let mut state = (*state(9, 6380)).clone();
     let group = Arc::make_mut(state.groups.get_mut(&name("m")).unwrap());
     group.options.auth_pass = Some("secret-password".to_owned());
-    group.history = VecDeque::from([finished()]);
+    group.history = vec![finished()];
     server.view.state.store(Arc::new(state));
     let opinion = Opinion {
         master: name("m"),

@@ -1,6 +1,6 @@
 //! Provides a RESP server that serves fixed snapshots and records writes, and a minimal client for it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +68,7 @@ fn group(master: u16) -> Group {
         left_fenced: Default::default(),
         set_aside: Default::default(),
         stamps: Default::default(),
-        history: VecDeque::new(),
+        history: Vec::new(),
     }
 }
 

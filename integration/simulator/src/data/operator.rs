@@ -28,7 +28,8 @@ impl World {
             .as_ref()
             .and_then(|memory| memory.groups.explain(&self.master, now, wall));
         let mut server_notes = why.into_iter().flat_map(|why| why.server_notes);
-        let Some(note) = server_notes.find(|note| matches!(note.name(), "data-held" | "foreign-instance"))
+        let Some(note) = server_notes
+            .find(|note| matches!(note.name(), "data-held" | "foreign-instance" | "second-master"))
         else {
             return;
         };
@@ -51,7 +52,7 @@ impl World {
                 accept_loss: true,
             };
             self.ask_failover(node, requested);
-        } else if server != master && note.name() == "foreign-instance" {
+        } else if server != master && note.name() != "data-held" {
             self.servers.follow(server, master, SetBy::Operator);
         } else {
             self.accept_loss(node, master);

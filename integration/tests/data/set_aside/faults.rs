@@ -2,13 +2,15 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use integration::harness::resp::Client;
+use integration::harness::time::pause_ms;
 use integration::harness::tmpfs::Tmpfs;
 use integration::harness::wait::wait_for_every;
 
 use super::*;
 
 /// The writes of a tail that takes a while to read.
-const WRITES: i64 = 200_000;
+const WRITES: i64 = 20_000;
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
@@ -24,14 +26,15 @@ fn kill_at_each_step(name: &str, victim: impl Fn(&mut Cluster, (u16, u16, usize)
         scenario(name, options(&[]), |cluster| {
             set_all(cluster, "repl-backlog-size", "64mb")?;
             let (old, behind, ahead) = with_unpromotable_replica(cluster)?;
-            let script = format!("for n = 1, {WRITES} do redis.call('SET', 'lost', n) end");
+            let script =
+                format!("for n = 1, {WRITES} do redis.call('SET', 'lost', string.rep('x', 500)) end");
             let commands: [&[&str]; 2] = [&["EVAL", &script, "0"], &["WAIT", "1", "1500"]];
-            let (is_over, mut client) = (AtomicBool::new(false), cluster.server_at(ahead)?.client()?);
+            let is_over = AtomicBool::new(false);
             std::thread::scope(|scope| {
                 let stray = scope.spawn(|| {
-                    let tries = std::iter::repeat_with(|| client.command(&["SET", "stray", "1"]));
+                    let tries = std::iter::repeat_with(|| write_once(ahead));
                     let mut replies = tries.take_while(|_| !is_over.load(Ordering::Relaxed));
-                    replies.any(|reply| reply.is_ok_and(|reply| reply.is_ok()))
+                    replies.any(|reply| reply.unwrap_or(false))
                 });
                 let mut run = || {
                     let new = lose(cluster, &[behind], &commands, freeze)?;
@@ -47,6 +50,14 @@ fn kill_at_each_step(name: &str, victim: impl Fn(&mut Cluster, (u16, u16, usize)
             })
         });
     }
+}
+
+/// Whether a server takes a write on a new connection.
+fn write_once(port: u16) -> Result<bool> {
+    pause_ms(2);
+    let mut client = Client::connect(port, TIMEOUT)?;
+    ensure!(client.command(&["AUTH", "default_password"])?.is_ok());
+    Ok(client.command(&["SET", "stray", "1"])?.is_ok())
 }
 
 /// Waits until the copy of a server has got at least this far. Returns the copying sentinel.

@@ -72,19 +72,9 @@ pub(crate) fn build_operation(
             chosen,
             is_disk_tested,
         } => {
-            let is_named = matches!(cause, Some(PlanCause::Named { .. }));
             let chosen = chosen.or(snapshot);
-            let condition = Condition::Promotable {
-                id: chosen.map(|chosen| chosen.id.clone()).filter(|id| !id.is_empty()),
-                master_id: view
-                    .recorded_master_id()
-                    .filter(|id| is_named && !id.is_empty())
-                    .cloned(),
-                had_data: !accepts_loss && chosen.is_some_and(|chosen| !chosen.is_empty),
-                is_named,
-            };
             Operation::Promote {
-                recheck: recheck(chosen, condition),
+                recheck: recheck(chosen, promotable(view, chosen, accepts_loss)),
                 is_disk_tested,
             }
         }
@@ -124,6 +114,21 @@ pub(crate) fn build_operation(
             recheck: same_process(),
         },
     })
+}
+
+/// What must still be true of the chosen replica when it is promoted.
+fn promotable(view: &GroupView<'_>, chosen: Option<&ServerSnapshot>, accepts_loss: bool) -> Condition {
+    let cause = view.group.plan.as_deref().map(|plan| &plan.cause);
+    let is_named = matches!(cause, Some(PlanCause::Named { .. }));
+    Condition::Promotable {
+        id: chosen.map(|chosen| chosen.id.clone()).filter(|id| !id.is_empty()),
+        master_id: view
+            .recorded_master_id()
+            .filter(|id| is_named && !id.is_empty())
+            .cloned(),
+        had_data: !accepts_loss && chosen.is_some_and(|chosen| !chosen.is_empty),
+        is_named,
+    }
 }
 
 fn is_allowed(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'_>, accepts_loss: bool) -> bool {

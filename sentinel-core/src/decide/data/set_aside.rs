@@ -97,7 +97,7 @@ fn is_discarded_under_sync(view: &GroupView<'_>, server: &HostPort) -> bool {
     let last = group
         .plan
         .as_deref()
-        .or(group.history.back().map(|closed| &closed.plan));
+        .or(group.history.last().map(|closed| &closed.plan));
     last.is_some_and(|plan| {
         plan.cause == PlanCause::Named { accept_loss: true }
             && view
@@ -121,7 +121,11 @@ fn was_compared(view: &GroupView<'_>, snapshot: &ServerSnapshot) -> bool {
 }
 
 /// How far a server's stream runs beyond the master's history; `None` unless servers have reported every fork between them.
-fn bytes_after_fork(view: &GroupView<'_>, position: &Position, former: Option<&Position>) -> Option<u64> {
+pub(crate) fn bytes_after_fork(
+    view: &GroupView<'_>,
+    position: &Position,
+    former: Option<&Position>,
+) -> Option<u64> {
     let master = view.last_snapshot(&view.group.address)?;
     let mut chain = view.chain.clone();
     for (id, former) in [(&position.id, former), (&master.id, master.former.as_ref())] {

@@ -56,6 +56,6 @@ impl FailoverBackoff {
 fn last_closed(group: &Group) -> u64 {
     group
         .history
-        .back()
+        .last()
         .map_or(0, |closed| closed.plan.failover_epoch)
 }

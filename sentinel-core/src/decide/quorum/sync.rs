@@ -33,7 +33,7 @@ pub(crate) fn cannot_confirm(
         && !is_replicating(group, observations, now)
         && group
             .history
-            .back()
+            .last()
             .is_none_or(|closed| closed.plan.age_ms(wall) >= UNCONFIRMED_BACKOFF_MS)
 }
 

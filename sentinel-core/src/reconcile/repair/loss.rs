@@ -6,7 +6,7 @@
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 
 use crate::commit::{Command, Plan};
-use crate::decide::data::Loss;
+use crate::decide::data::set_aside::bytes_after_fork;
 use crate::model::history::Position;
 use crate::reconcile::context::{Context, Reply};
 use crate::reconcile::steps::pause::unsigned;
@@ -52,11 +52,7 @@ fn lost_bytes(cx: &Context<'_>, before: &InstanceReport) -> Option<u64> {
     let view = cx.view();
     view.snapshot(&cx.group.address)
         .filter(|snapshot| snapshot.id != position.id)?;
-    match view.lacks(&cx.group.address, &position) {
-        Loss::None => Some(0),
-        Loss::Bytes(bytes) => Some(bytes),
-        Loss::Unknown => None,
-    }
+    bytes_after_fork(&view, &position, None)
 }
 
 /// Whether the old master had restarted as a master and may have taken writes, which the estimate does not cover.
