@@ -212,8 +212,26 @@ fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bo
             survivor.is_some() || stayed_in_sync(view, server) || is_recorded_in_sync(view, server)
         }
         _ if has_foreign_data(view, master) => has_history,
-        _ => survivor.is_some_and(|position| beats_loaded_data(view, &position)),
+        _ => survivor.map_or_else(
+            || was_awaited(view, server),
+            |position| beats_loaded_data(view, &position),
+        ),
     }
+}
+
+/// Whether the master was parked for a replica that outlived it, and this one has returned with its AOF. A sentinel that missed
+/// its end must not keep the master parked by disagreeing.
+fn was_awaited(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let (group, master) = (view.group, view.snapshot(&view.group.address));
+    master.is_some_and(|master| group.lineage.parked.as_ref() == Some(&master.run_id))
+        && !group.options.data_park
+        && view.record(server).is_some_and(|record| record.in_sync)
+        && view.has_restarted(server)
+        && view.snapshot(server).is_some_and(|own| own.has_aof)
+        && view.start(server) == Some(Start::WithData)
+        && view
+            .replicas()
+            .all(|replica| survivor_position(view, replica).is_none())
 }
 
 /// The table's last three lines, for a replica at `position` that outlived the master.

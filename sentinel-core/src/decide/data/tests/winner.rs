@@ -233,6 +233,21 @@ fn a_replica_that_outlived_the_master_is_awaited_and_wins_after_its_own_restart(
 }
 
 #[test]
+fn a_sentinel_that_missed_the_end_of_an_awaited_replica_agrees() {
+    let mut world = World::with_aof();
+    world.kill(TWO).kill(ONE);
+    world.see(MASTER, &[RESTARTED, NO_HISTORY, AOF]);
+    world.replica_restarts(
+        ONE,
+        &["aof_enabled:1 aof_base_size:89 master_replid:y master_repl_offset:0"],
+    );
+    assert_eq!(verdict(&world.view()), Some(Verdict::Keep));
+    let run_id = world.view().snapshot(&at(MASTER)).unwrap().run_id.clone();
+    Arc::make_mut(&mut world.group.lineage).parked = Some(run_id);
+    assert_eq!(verdict(&world.view()), Some(Verdict::Stale));
+}
+
+#[test]
 fn a_whole_aof_beats_a_current_replica() {
     assert_eq!(
         World::with_aof().master_closes().judge(&[AOF], &[]),
