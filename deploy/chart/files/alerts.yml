@@ -57,27 +57,6 @@ groups:
           summary: "{{ $labels.server }} may have had writes that {{ $labels.master }} lacks, and nothing was saved ({{ $labels.result }})"
           description: "'sentinelctl set-aside {{ $labels.master }}' gives the cause."
 
-      - alert: RedisWritesSetAside
-        expr: max by (cluster, namespace, job, master, number, server, member) (sentinel_set_aside_writes) > 0
-        labels: { severity: warning }
-        annotations:
-          summary: "A failover of {{ $labels.master }} discarded exactly {{ $value }} writes of {{ $labels.server }}"
-          description: "The sentinel {{ $labels.member }} has them: 'sentinelctl set-aside {{ $labels.master }} show {{ $labels.number }}'. Deleting the copy ends this alert."
-
-      - alert: RedisSnapshotSetAside
-        expr: time() - max by (cluster, namespace, job, master, number, server, member) (sentinel_set_aside_timestamp_seconds{result="snapshot"}) < 3600
-        labels: { severity: info }
-        annotations:
-          summary: "{{ $labels.server }} had an unknown number of writes that {{ $labels.master }} lacks, perhaps none"
-          description: "The sentinel {{ $labels.member }} has its snapshot: 'sentinelctl set-aside {{ $labels.master }} get {{ $labels.number }}'."
-
-      - alert: RedisWritesNotSetAside
-        expr: time() - max by (cluster, namespace, job, master, server, result) (sentinel_set_aside_timestamp_seconds{result!~"tail|snapshot|no-persistence"}) < 3600
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.server }} may have had writes that {{ $labels.master }} lacks, and nothing was saved ({{ $labels.result }})"
-          description: "'sentinelctl set-aside {{ $labels.master }}' gives the cause."
-
       - alert: SentinelWithoutMajority
         expr: sentinel_has_majority == 0
         for: 1m
