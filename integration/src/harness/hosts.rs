@@ -12,8 +12,8 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-/// The size of each disk.
-const DISK_SIZE: &str = "24m";
+/// The size of each disk. A sentinel sets nothing aside unless 64 MiB stay free.
+const DISK_SIZE: &str = "96m";
 
 /// A network namespace and a mount namespace.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Reads the numbers that a [`super::writer::Writer`] wrote from the copies that the sentinels have set aside.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use super::wait::wait_for;
 use super::writer::KEY;
 
 impl Deployment {
-    /// The numbers in all complete copies. Each snapshot is loaded into a real server.
-    pub fn set_aside_numbers(&self) -> Result<BTreeSet<u64>> {
-        let (mut numbers, mut dirs) = (BTreeSet::new(), vec![self.base().to_owned()]);
+    /// The numbers in all complete copies below these directories. Each snapshot is loaded into a real server.
+    pub fn set_aside_numbers(&self, mut dirs: Vec<PathBuf>) -> Result<BTreeSet<u64>> {
+        let mut numbers = BTreeSet::new();
         while let Some(dir) = dirs.pop() {
             for entry in std::fs::read_dir(&dir).into_iter().flatten().flatten() {
                 if dir.ends_with("set-aside") {

@@ -27,7 +27,9 @@ mod needs_root {
             })?;
             d.await_stable();
             let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?;
-            let saved = d.deployment.set_aside_numbers()?;
+            let saved = d
+                .deployment
+                .set_aside_numbers(vec![d.deployment.base().to_owned()])?;
             let missing = lost.iter().filter(|write| !saved.contains(&write.number)).count();
             ensure!(
                 !lost.is_empty() && missing == 0,

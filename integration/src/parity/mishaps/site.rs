@@ -1,6 +1,7 @@
 //! Builds the deployment for mishap tests on simulated hosts, with a client that finds the master through the sentinels and
 //! writes to it. A second deployment may share the network.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -329,6 +330,16 @@ impl Site {
     /// Where the test finds a sentinel's file, which is on that sentinel's disk.
     pub(super) fn sentinel_file(&self, sentinel: usize) -> PathBuf {
         self.hosts.disk_from_outside(sentinel).join("sentinel.conf")
+    }
+
+    /// The numbers in the copies on all sentinels' disks.
+    pub fn set_aside_numbers(&self) -> Result<BTreeSet<u64>> {
+        let disks = self
+            .roster
+            .sentinels
+            .iter()
+            .map(|sentinel| self.hosts.disk_from_outside(*sentinel));
+        self.deployment.set_aside_numbers(disks.collect())
     }
 
     /// Writes a sentinel's file from the template, as configuration management does.

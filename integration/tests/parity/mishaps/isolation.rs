@@ -85,7 +85,7 @@ fn isolate(case: &mut Case, side: &[usize]) -> Result<()> {
     })?;
     for (writer, way) in writers.iter().zip(["directly", "through the proxy"]) {
         let lost = lost(case, &writer.written())?;
-        let saved = case.site.deployment.set_aside_numbers()?;
+        let saved = case.site.set_aside_numbers()?;
         ensure!(
             lost.iter().all(|write| saved.contains(&write.number)),
             "{way}: a lost write is in no copy"

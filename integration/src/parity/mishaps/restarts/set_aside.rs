@@ -16,7 +16,7 @@ pub(super) fn outcomes(site: &Site, plan: &Plan, lost: &BTreeSet<u64>) -> Result
     if lost.is_empty() || !site.program.is_ours() {
         return Ok(Outcomes::new());
     }
-    let saved = site.deployment.set_aside_numbers()?;
+    let saved = site.set_aside_numbers()?;
     // The previous release has no such list.
     let attempts = site.admin(
         site.roster.sentinels[0],
