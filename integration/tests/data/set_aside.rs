@@ -87,7 +87,11 @@ fn kill(cluster: &mut Cluster, port: u16) -> Result<()> {
 /// Replaces a stalled master that alone has these commands, and wakes it. Returns both masters.
 fn stall_with(cluster: &mut Cluster, commands: &[&[&str]]) -> Result<(u16, u16)> {
     let old = cluster.master_port()?;
-    let new = lose(cluster, &cluster.ports_except(old), commands, freeze)?;
+    let replicas = cluster.ports_except(old);
+    let new = lose(cluster, &replicas, commands, freeze)?;
+    for other in replicas.into_iter().filter(|port| *port != new) {
+        cluster.wait_replica(other, new, TIMEOUT)?;
+    }
     cluster.server_at_mut(old)?.process()?.thaw()?;
     Ok((old, new))
 }

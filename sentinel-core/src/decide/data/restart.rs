@@ -18,9 +18,12 @@ use super::unrelated::{has_foreign_data, is_unrelated};
 use super::{GroupView, Loss};
 use crate::model::history::{Position, Record};
 use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot, Start};
+use crate::observe::odown::OPINION_TTL_MS;
 
 /// How long a verdict waits for the replicas to report what they have.
 const REPORTS_WITHIN_MS: u64 = 1_000;
+/// How long the other sentinels get to reach the same verdict.
+const AGREE_WITHIN_MS: u64 = 3_000;
 
 /// What to do about a new process at the master's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -212,26 +215,48 @@ fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bo
             survivor.is_some() || stayed_in_sync(view, server) || is_recorded_in_sync(view, server)
         }
         _ if has_foreign_data(view, master) => has_history,
-        _ => survivor.map_or_else(
-            || was_awaited(view, server),
-            |position| beats_loaded_data(view, &position),
-        ),
+        _ => match survivor {
+            Some(position) => beats_loaded_data(view, &position) && !is_outvoted(view, server),
+            None => was_awaited(view, server),
+        },
     }
 }
 
-/// Whether the master was parked for a replica that outlived it, and this one has returned with its AOF. A sentinel that missed
-/// its end must not keep the master parked by disagreeing.
+/// Whether too many sentinels keep a master with an AOF for a failover to begin, although they have had time to compare it with
+/// this replica. They saw its connection close. A process that ends with a probe unread resets that connection instead.
+fn is_outvoted(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    let master = view.snapshot(&view.group.address).filter(|master| master.has_aof);
+    let (Some(master), Some(facts), Some(opinions)) = (master, view.instances.get(replica), view.opinions)
+    else {
+        return false;
+    };
+    let compared_at = master
+        .memory
+        .ready_at
+        .max(facts.class_since)
+        .plus(AGREE_WITHIN_MS);
+    let current = opinions.values().filter(|(opinion, at)| {
+        opinion.config_epoch == view.group.config_epoch && view.now.ms_since(*at) <= OPINION_TTL_MS
+    });
+    let (keeping, others): (Vec<_>, Vec<_>) = current.partition(|(opinion, at)| {
+        !opinion.down && opinion.class == EvidenceClass::Alive && *at >= compared_at
+    });
+    !keeping.is_empty() && others.len() < view.group.options.odown_quorum as usize
+}
+
+/// Whether the master was parked for a replica that outlived it, and this one, which ended last, has returned with its AOF. A
+/// sentinel that missed how it ended must not keep the master parked by disagreeing.
 fn was_awaited(view: &GroupView<'_>, server: &HostPort) -> bool {
     let (group, master) = (view.group, view.snapshot(&view.group.address));
+    let ended = |server| view.last_snapshot(server)?.memory.predecessor_seen;
     master.is_some_and(|master| group.lineage.parked.as_ref() == Some(&master.run_id))
         && !group.options.data_park
         && view.record(server).is_some_and(|record| record.in_sync)
         && view.has_restarted(server)
         && view.snapshot(server).is_some_and(|own| own.has_aof)
         && view.start(server) == Some(Start::WithData)
-        && view
-            .replicas()
-            .all(|replica| survivor_position(view, replica).is_none())
+        && (view.replicas())
+            .all(|other| survivor_position(view, other).is_none() && ended(other) <= ended(server))
 }
 
 /// The table's last three lines, for a replica at `position` that outlived the master.

@@ -205,7 +205,9 @@ fn obstacle_to_snapshot(view: &GroupView<'_>, number: u64, paused: &InstanceRepo
     let group = view.group;
     // Of two servers that need a snapshot, the later one gives way.
     let can_replicate = |replica: &HostPort| {
-        view.snapshot(replica).is_some()
+        // `REPLICAOF` has just closed the connections to it.
+        let facts = view.instances.get(replica);
+        facts.is_some_and(|facts| facts.sdown_since.is_none() && facts.refused_count == 0)
             && group
                 .open_set_aside(replica)
                 .is_none_or(|(other, _)| other > number)

@@ -17,6 +17,7 @@ use smol_str::SmolStr;
 use crate::commit::{Group, Phase, Plan};
 use crate::model::history::{IdChain, Position, Record};
 use crate::model::instance::{InstanceFacts, Instances, MasterEnd, ReportedRole, ServerSnapshot, Start};
+use crate::observe::odown::Opinions;
 use crate::observe::preflight::master::MasterSettings;
 use crate::time::MonoTime;
 
@@ -52,6 +53,8 @@ pub struct GroupView<'a> {
     pub(super) redis_sentinel: Option<&'a RedisSentinel>,
     /// The master's settings; `None` until it has been surveyed.
     pub(super) settings: Option<MasterSettings>,
+    /// The sentinels' opinions of the master.
+    pub(super) opinions: Option<&'a Opinions>,
     /// How much of `data-grace` has been spent waiting for unreachable servers.
     waited_ms: u64,
     pub(super) now: MonoTime,
@@ -77,6 +80,7 @@ impl<'a> GroupView<'a> {
             chain,
             redis_sentinel: None,
             settings: None,
+            opinions: None,
             waited_ms: group.lineage.held_ms,
             now,
             wall,
@@ -93,6 +97,11 @@ impl<'a> GroupView<'a> {
 
     pub(crate) fn with_settings(self, settings: Option<MasterSettings>) -> Self {
         Self { settings, ..self }
+    }
+
+    pub(crate) fn with_opinions(self, opinions: &'a Opinions) -> Self {
+        let opinions = Some(opinions);
+        Self { opinions, ..self }
     }
 
     /// What `discard` has and `keep` lacks.

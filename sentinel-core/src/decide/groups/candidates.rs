@@ -60,6 +60,7 @@ impl GroupObservations {
         GroupView::new(group, &self.instances, now, wall)
             .with_redis_sentinel(self.redis_sentinel.as_deref())
             .with_settings(self.surveyed.master)
+            .with_opinions(&self.opinions)
     }
 
     /// Whether another process than the recorded one has answered at the master's address. This is cheaper than a view.

@@ -248,6 +248,36 @@ fn a_sentinel_that_missed_the_end_of_an_awaited_replica_agrees() {
 }
 
 #[test]
+fn a_sentinel_that_missed_the_close_of_the_master_gives_way() {
+    let mut world = World::with_aof();
+    assert_eq!(world.judge(&[AOF], &[]), Some(Verdict::Stale));
+    let back_at = world.now;
+    for (others_are_down, after_ms, expected) in [
+        (false, 1_000, Verdict::Stale),
+        (true, 3_000, Verdict::Stale),
+        (false, 3_000, Verdict::Keep),
+    ] {
+        world.now = back_at.plus(after_ms);
+        let opinion = |down| sentinel_proto::peer::Opinion {
+            master: world.group.name.clone(),
+            address: at(MASTER),
+            config_epoch: world.group.config_epoch,
+            down,
+            class: sentinel_proto::EvidenceClass::Alive,
+            class_age_ms: after_ms,
+            refused_count: 0,
+            silent_ms: None,
+            promotable_replicas: Default::default(),
+            delays_promotion: false,
+        };
+        let opinions = [(1, true), (2, others_are_down), (3, false)]
+            .map(|(node, down)| (sentinel_proto::NodeId(node), (opinion(down), world.now)));
+        let opinions = opinions.into_iter().collect();
+        assert_eq!(verdict(&world.view().with_opinions(&opinions)), Some(expected));
+    }
+}
+
+#[test]
 fn a_whole_aof_beats_a_current_replica() {
     assert_eq!(
         World::with_aof().master_closes().judge(&[AOF], &[]),
