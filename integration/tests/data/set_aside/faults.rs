@@ -10,7 +10,7 @@ use integration::harness::wait::wait_for_every;
 use super::*;
 
 /// The writes of a tail that takes a while to read.
-const WRITES: i64 = 20_000;
+const WRITES: usize = 20_000;
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
@@ -26,9 +26,11 @@ fn kill_at_each_step(name: &str, victim: impl Fn(&mut Cluster, (u16, u16, usize)
         scenario(name, options(&[]), |cluster| {
             set_all(cluster, "repl-backlog-size", "64mb")?;
             let (old, behind, ahead) = with_unpromotable_replica(cluster)?;
-            let script =
-                format!("for n = 1, {WRITES} do redis.call('SET', 'lost', string.rep('x', 500)) end");
-            let commands: [&[&str]; 2] = [&["EVAL", &script, "0"], &["WAIT", "1", "1500"]];
+            // One long script would look like a hang.
+            let script = "for n = 1, 200 do redis.call('SET', 'lost', string.rep('x', 500)) end";
+            let batch = ["EVAL", script, "0"];
+            let mut commands: Vec<&[&str]> = vec![&batch; WRITES / 200];
+            commands.push(&["WAIT", "1", "1500"]);
             let is_over = AtomicBool::new(false);
             std::thread::scope(|scope| {
                 let stray = scope.spawn(|| {
