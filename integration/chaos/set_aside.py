@@ -7,18 +7,21 @@ import subprocess
 import tempfile
 import time
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 from checker import Operation
 from cluster import Cluster, wait_for
 from health import admin
+from network import SERVERS
 from resp import Connection, call
-from schedule import SENTINELS, SERVER_ROLES, Fault
+from schedule import CRASHES, SENTINELS, Action
 from workload import KEY, ranges
 
 SAVED = "In a copy"
-ERASED = "Erased by the fault"
+ERASED = "On a server that the fault erased"
 UNEXPLAINED = "Not saved, without a reason"
 
 
@@ -29,8 +32,23 @@ class Copies:
         self.cluster = cluster
         self.files: set[str] = set()
         self.attempts: set[int] = set()
+        self.erasures: list[dict[str, Any]] = []
 
-    def after(self, fault: Fault, master: str) -> dict[str, Any]:
+    @contextmanager
+    def stopped(self, host: str, action: Action) -> Iterator[None]:
+        """Stops a process, and notes what a server had if that erases it."""
+        erasing = ("stale", "empty") if self.cluster.conditions.aof else CRASHES
+        is_erased = host in SERVERS and action in erasing
+        start, members = time.monotonic(), []
+        if is_erased:
+            with suppress(OSError):
+                members = ranges(call(host, f"GET {KEY}"))
+        with self.cluster.stopped(host, action):
+            if is_erased:
+                self.erasures.append({"start": start, "end": time.monotonic(), "members": members})
+            yield
+
+    def after(self, master: str) -> dict[str, Any]:
         """The evidence for `outcomes`."""
         read_at, members = time.monotonic(), ranges(call(master, f"GET {KEY}"))
         copied: list[tuple[int, int]] = []
@@ -41,10 +59,9 @@ class Copies:
         attempts = [] if self.cluster.mode == "sentinel" else admin(SENTINELS[0], "set-aside")
         reasons = [a["reason"] for a in attempts if a["reason"] and a["number"] not in self.attempts]
         self.attempts.update(attempt["number"] for attempt in attempts)
-        erasing = ("stale", "empty") if self.cluster.conditions.aof else ("stale", "empty", "kill")
-        erases = any(s.action in erasing and s.targets[0] in SERVER_ROLES for s in fault.steps)
-        rest = f"Not saved: {reasons[0]}" if reasons else ERASED if erases else UNEXPLAINED
-        return {"read_at": read_at, "members": members, "copied": copied, "rest": rest}
+        erasures, self.erasures = self.erasures, []
+        rest = f"Not saved: {reasons[0]}" if reasons else UNEXPLAINED
+        return {"read_at": read_at, "members": members, "copied": copied, "erasures": erasures, "rest": rest}
 
 
 def outcomes(history: list[Operation], evidence: list[dict[str, Any]]) -> Counter[str]:
@@ -52,11 +69,19 @@ def outcomes(history: list[Operation], evidence: list[dict[str, Any]]) -> Counte
     pending = [op for op in history if op["op"] == "add" and op["ok"]]
     counts: Counter[str] = Counter()
     for fault in evidence:
-        members, copied = ({v for span in fault[name] for v in range(*span)} for name in ("members", "copied"))
-        lost = {op["value"] for op in pending if op["end"] < fault["read_at"]} - members
-        counts.update(SAVED if value in copied else fault["rest"] for value in lost)
+        lost = {op["value"] for op in pending if op["end"] < fault["read_at"]} - _values(fault["members"])
+        copied, erased = _values(fault["copied"]), set()
+        for erasure in fault["erasures"]:
+            # A write can arrive between the last read of a server and its end.
+            late = (op for op in pending if op["start"] < erasure["end"] and op["end"] > erasure["start"])
+            erased |= _values(erasure["members"]) | {op["value"] for op in late}
+        counts.update(SAVED if value in copied else ERASED if value in erased else fault["rest"] for value in lost)
         pending = [op for op in pending if op["value"] not in lost]
     return counts
+
+
+def _values(spans: list[tuple[int, int]]) -> set[int]:
+    return {value for span in spans for value in range(*span)}
 
 
 def _tail(file: Path) -> list[tuple[int, int]]:

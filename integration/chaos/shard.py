@@ -60,7 +60,7 @@ class Shard:
             "single": fault.single_server,
             "healed": fault.single_server and recovered and not interventions,
             "stalled": not recovered,
-        } | self.copies.after(fault, self.master)
+        } | self.copies.after(self.master)
 
     def heals(self) -> bool:
         start = last_unheld = time.monotonic()
@@ -135,7 +135,7 @@ class Shard:
             return nullcontext()  # Redis Sentinel has no proxies.
         if step.action == "pause":
             return self.cluster.paused(hosts[0])
-        return self.cluster.stopped(hosts[0], step.action)
+        return self.copies.stopped(hosts[0], step.action)
 
 
 def main() -> None:

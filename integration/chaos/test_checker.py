@@ -47,8 +47,10 @@ class CheckerTest(unittest.TestCase):
 
     def test_lost_write_counts_once_for_the_fault_that_lost_it(self) -> None:
         history = [add(0, 0), add(0, 1), add(0, 2), add(0, 3, ok=False), add(9, 4)]
+        erasure = {"start": 9.5, "end": 9.6, "members": [[0, 1]]}
         evidence = [
-            {"read_at": 5, "members": [[0, 1]], "copied": [[1, 2], [3, 4]], "rest": "first"},
-            {"read_at": 20, "members": [], "copied": [], "rest": "second"},
+            {"read_at": 5, "members": [[0, 1]], "copied": [[1, 2], [3, 4]], "erasures": [], "rest": "first"},
+            {"read_at": 20, "members": [], "copied": [], "erasures": [erasure], "rest": "second"},
         ]
-        self.assertEqual(set_aside.outcomes(history, evidence), {set_aside.SAVED: 1, "first": 1, "second": 2})
+        expected = {set_aside.SAVED: 1, "first": 1, set_aside.ERASED: 2, "second": 1}
+        self.assertEqual(set_aside.outcomes([*history, add(12, 5)], evidence), expected)

@@ -77,6 +77,15 @@ pub fn is_redis_6(program: &Path) -> Result<bool> {
     Ok(String::from_utf8(version.stdout)?.contains("v=6."))
 }
 
+/// The line that allows `DEBUG` on a server, if it needs one.
+pub fn debug_line(program: &Path) -> Result<&'static str> {
+    Ok(if is_redis_6(program)? {
+        ""
+    } else {
+        "enable-debug-command yes\n"
+    })
+}
+
 impl Daemon {
     /// A `redis-server` with these lines, besides those that every test server has. It is not started.
     pub fn server(
@@ -89,8 +98,9 @@ impl Daemon {
         let server = Self::prepare(name, base, &program()?, (ip, port))?.with_file_name("redis.conf");
         server.write(&format!(
             "bind {ip}\nport {port}\ndir {}\nlogfile redis.log\nsave \"\"\nappendonly no\n\
-             repl-diskless-sync yes\nrepl-diskless-sync-delay 0\nenable-debug-command yes\n{}{lines}",
+             repl-diskless-sync yes\nrepl-diskless-sync-delay 0\n{}{}{lines}",
             server.dir().display(),
+            debug_line(server.program())?,
             access.config(),
         ))?;
         Ok(server.with_credentials(access.credentials()))

@@ -192,6 +192,12 @@ impl Writer {
         self.shared.1.borrow().acknowledged.len() as u64
     }
 
+    /// The results so far, for another thread.
+    #[must_use]
+    pub fn watch(&self) -> tokio::sync::watch::Receiver<Written> {
+        self.shared.1.subscribe()
+    }
+
     /// The results so far.
     #[must_use]
     pub fn written(&self) -> Written {

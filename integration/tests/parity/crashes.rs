@@ -180,13 +180,18 @@ fn crashes_in_a_partition(conditions: &str) -> Result<()> {
             ensure!(d.client.acknowledged() >= replicated + 200);
             Ok(())
         })?;
-        Death::Process.inject(d, firewall, master)?;
+        // The kernel would send the rest of a dead process's stream once the cut has ended.
+        firewall.set(&[format!(
+            "ip saddr {ip} ip daddr != 127.0.0.1 tcp flags & rst == 0 drop"
+        )])?;
+        d.kill(master)?;
         d.wait("every sentinel has seen the crash", || {
             let nodes = &d.deployment.nodes[..ALL.len()];
             ensure!(nodes.iter().all(|node| node.logged("+sdown master") > 0));
             Ok(())
         })?;
         no_failover_for(d, 3)?;
+        firewall.set(&[])?;
         d.start_server(master)?;
         d.await_stable();
         let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?;
@@ -244,6 +249,44 @@ mod needs_root {
         ["none", "rtt=300,tls"]
             .into_iter()
             .try_for_each(crashes_in_a_partition)
+    }
+
+    /// The Raft leader gets only a reset, as after a power cut.
+    #[test]
+    fn a_master_stays_although_one_sentinel_missed_its_clean_end() -> Result<()> {
+        let firewall = Firewall::enter()?;
+        let setup = Setup {
+            persistence: integration::parity::Persistence::Aof,
+            ..setup("none")?
+        };
+        deployed(setup, |d| {
+            let options = ["down-after-milliseconds", "3600000", "data-grace", "3600000"];
+            d.sentinel_command(0, "SET", &options)?;
+            d.await_stable();
+            let master = d.master()?;
+            let (ip, leader) = (d.network.ip(master), d.network.sentinel_ip(d.raft_leader()));
+            firewall.set(&[format!(
+                "ip saddr {ip} ip daddr {leader} tcp flags & fin == fin drop"
+            )])?;
+            d.kill(master)?;
+            d.start_server(master)?;
+            d.wait("every sentinel has seen the restart", || {
+                let nodes = &d.deployment.nodes[..ALL.len()];
+                ensure!(nodes.iter().all(|node| node.logged("+reboot master") > 0));
+                Ok(())
+            })?;
+            firewall.set(&[])?;
+            d.await_stable();
+            d.client.wait_more(200, Duration::from_secs(60))?;
+            let lost = d.client.finish()?.lost(&mut d.connect(master)?)?;
+            ensure!(
+                d.master()? == master && lost.is_empty(),
+                "{} writes are lost",
+                lost.len()
+            );
+            d.start_client();
+            Ok(())
+        })
     }
 
     #[test]

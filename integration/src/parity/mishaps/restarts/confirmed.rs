@@ -22,6 +22,8 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// A sample covers this many of the latest writes, and one in this many of the others.
 const SAMPLED: usize = 50;
+/// It also covers one in this many writes of the first client.
+pub(super) const FIRST_SAMPLED: usize = 20;
 /// A server that has answered for this long is known to the sentinels.
 const REACHABLE_FOR: Duration = Duration::from_secs(1);
 
@@ -49,14 +51,24 @@ impl Confirmer {
         let writer = Arc::new(Writer::through(site.connector(), WRITE_EVERY, confirm));
         let start_sampler = |server: &Placement| {
             let ((running, stopped), server, writer) = (channel(), server.clone(), Arc::clone(&writer));
+            let first = site.client.watch();
             let thread = std::thread::spawn(move || {
                 let (mut connection, mut samples) = (None, Vec::new());
                 while stopped.recv_timeout(SAMPLE_EVERY) == Err(RecvTimeoutError::Timeout) {
                     let writes = writer.written().acknowledged;
+                    let asked = writes
+                        .iter()
+                        .rev()
+                        .take(SAMPLED)
+                        .chain(writes.iter().step_by(SAMPLED));
+                    let mut asked = Vec::from_iter(asked.map(|write| write.number));
+                    asked.extend(
+                        (first.borrow().acknowledged.iter().step_by(FIRST_SAMPLED)).map(|write| write.number),
+                    );
                     // A role change closes the connection, so a failure counts only on a new one.
                     samples.push((
                         now(),
-                        (0..2).find_map(|_| sample(&server, &mut connection, &writes).ok()),
+                        (0..2).find_map(|_| sample(&server, &mut connection, &asked).ok()),
                     ));
                 }
                 samples
@@ -79,21 +91,22 @@ impl Confirmer {
     }
 }
 
-fn sample(server: &Placement, connection: &mut Option<Client>, writes: &[Write]) -> Result<BTreeSet<u64>> {
+fn sample(server: &Placement, connection: &mut Option<Client>, asked: &[u64]) -> Result<BTreeSet<u64>> {
     let mut client = connection
         .take()
         .map_or_else(|| server.connect(REPLY_TIMEOUT), Ok)?;
-    let asked = writes
-        .iter()
-        .rev()
-        .take(SAMPLED)
-        .chain(writes.iter().step_by(SAMPLED));
-    let held = Written::present(&mut client, &Vec::from_iter(asked.map(|write| write.number)))?;
+    let held = Written::present(&mut client, asked)?;
     *connection = Some(client);
     Ok(held)
 }
 
 impl Confirmed {
+    /// Whether a server was seen with a sampled write after `since`.
+    pub(super) fn was_seen(&self, number: u64, since: Instant) -> bool {
+        let mut samples = self.samples.iter().flatten();
+        samples.any(|(at, held)| *at >= since && held.as_ref().is_some_and(|held| held.contains(&number)))
+    }
+
     /// The servers that had a write, and were reachable, when the sentinels decided against it at `decided`.
     pub(super) fn holders(&self, write: &Write, decided: Instant) -> Vec<usize> {
         let had_it = |samples: &[Sample]| {

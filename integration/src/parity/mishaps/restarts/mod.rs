@@ -51,11 +51,7 @@ fn profile(plan: &Plan) -> Result<Profile> {
     } else {
         redis::program()?
     };
-    let debug = if redis::is_redis_6(&program)? {
-        ""
-    } else {
-        "enable-debug-command yes\n"
-    };
+    let debug = redis::debug_line(&program)?;
     let has_power_cut = (plan.events.iter())
         .any(|(_, event)| matches!(event, Event::Outage(outage) if outage.exit == Exit::PowerCut));
     let libraries = [(has_power_cut, "synced_sizes"), (plan.steps_clocks, "clock_step")];
@@ -120,7 +116,7 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
         wrongly_lost: wrongly_lost.collect(),
         master,
         pauses: site.pauses(),
-        set_aside: set_aside::outcomes(&site, plan, &lacking[master])?,
+        set_aside: set_aside::outcomes(&site, &confirmed, &written.acknowledged, &lacking[master])?,
         writes: writes
             .map(|write| (history.ms(write.at), fate(&write.number)))
             .collect(),

@@ -1,20 +1,28 @@
-//! The third verdict: of the acknowledged writes that the last master lacks, which are in a copy that a sentinel has set aside.
+//! The third verdict: of the acknowledged writes that the last master lacks, and that a server still had when the surviving history
+//! took its next write, which are in a copy that a sentinel has set aside.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::plan::{Event, Exit, Persistence, Plan, Replica};
+use super::confirmed::{Confirmed, FIRST_SAMPLED};
 use crate::harness::sentinel::GROUP;
+use crate::harness::writer::Write;
 use crate::parity::mishaps::site::Site;
 
 /// How many lost writes had each outcome.
 pub type Outcomes = BTreeMap<String, usize>;
 
-/// Sorts the lost writes by what became of them.
-pub(super) fn outcomes(site: &Site, plan: &Plan, lost: &BTreeSet<u64>) -> Result<Outcomes> {
+/// Sorts the first client's lost writes by what became of them.
+pub(super) fn outcomes(
+    site: &Site,
+    samples: &Confirmed,
+    writes: &[Write],
+    lost: &BTreeSet<u64>,
+) -> Result<Outcomes> {
+    let mut outcomes = Outcomes::new();
     if lost.is_empty() || !site.program.is_ours() {
-        return Ok(Outcomes::new());
+        return Ok(outcomes);
     }
     let saved = site.set_aside_numbers()?;
     // The previous release has no such list.
@@ -24,28 +32,23 @@ pub(super) fn outcomes(site: &Site, plan: &Plan, lost: &BTreeSet<u64>) -> Result
     );
     let attempts = attempts.unwrap_or_default();
     let failure = (attempts.as_array().into_iter().flatten()).find_map(|attempt| attempt["reason"].as_str());
-    let rest = match failure {
-        Some(reason) => format!("Not saved: {reason}"),
-        None if keeps_every_write_on_disk(plan) => "Not saved, although an AOF had it".to_owned(),
-        None => "Not saved, in a run that erases memory or files".to_owned(),
-    };
-    let count = lost.intersection(&saved).count();
-    let outcomes = [("In a copy".to_owned(), count), (rest, lost.len() - count)];
-    Ok(outcomes.into_iter().filter(|(_, count)| *count > 0).collect())
-}
-
-/// Whether each acknowledged write stays on its server's disk until that server is overwritten.
-fn keeps_every_write_on_disk(plan: &Plan) -> bool {
-    let is_erasing = |(_, event): &(i64, Event)| {
-        matches!(event, Event::Outage(outage) if outage.returns_empty
-            || outage.exit == Exit::PowerCut && plan.persistence == Persistence::AofEverysec)
-    };
-    matches!(
-        plan.persistence,
-        Persistence::AofEverysec | Persistence::AofAlways
-    ) && !plan.events.iter().any(is_erasing)
-        && !plan
-            .replicas
-            .iter()
-            .any(|replica| matches!(replica, Replica::Rewriting))
+    let is_lost = |write: &Write| lost.contains(&write.number);
+    for (index, write) in writes.iter().enumerate().filter(|(_, write)| is_lost(write)) {
+        // The nearest sampled write stands for this one.
+        let sampled = writes.get((index + FIRST_SAMPLED / 2) / FIRST_SAMPLED * FIRST_SAMPLED);
+        let next_kept = writes[index..].iter().find(|later| !is_lost(later));
+        let both = sampled.filter(|sampled| is_lost(sampled)).zip(next_kept);
+        let outcome = if saved.contains(&write.number) {
+            "In a copy".to_owned()
+        } else if both.is_some_and(|(sampled, kept)| samples.was_seen(sampled.number, kept.at)) {
+            format!(
+                "Still on a server, not saved ({})",
+                failure.unwrap_or("no attempt failed")
+            )
+        } else {
+            "Already gone".to_owned()
+        };
+        *outcomes.entry(outcome).or_default() += 1;
+    }
+    Ok(outcomes)
 }
