@@ -144,7 +144,10 @@ impl Schedule {
             let as_assigned = report.role == server.assignment.role;
             as_assigned && (report.role == ReportedRole::Master || report.link == ReplicationLink::Up)
         });
-        let is_calm = !server.assignment.is_probing_fast() && !is_silent && is_steady;
+        // An early failover compares the replicas with the master's last offset, which must be no older than one probe.
+        let needs_offset =
+            server.assignment.crash_down_after_ms > 0 && server.assignment.role == ReportedRole::Master;
+        let is_calm = !server.assignment.is_probing_fast() && !is_silent && is_steady && !needs_offset;
         !self.is_role_refused() && !is_calm
     }
 

@@ -16,6 +16,8 @@ struct World {
     due: Vec<(MonoTime, MonitorInput)>,
     events: Vec<(u64, String)>,
     probes: u64,
+    /// The probes without `ROLE`.
+    bare_probes: u32,
     connects: u64,
     kills: u64,
     /// The delay of one pass through this process's queues.
@@ -66,6 +68,7 @@ impl World {
             due: vec![(START, MonitorInput::Timer)],
             events: vec![],
             probes: 0,
+            bare_probes: 0,
             connects: 0,
             kills: 0,
             pass_ms: 0,
@@ -119,8 +122,13 @@ impl World {
                     }
                 }
             }
-            MonitorEffect::SendProbe { generation, .. } => {
+            MonitorEffect::SendProbe {
+                generation,
+                with_role,
+                ..
+            } => {
                 self.probes += 1;
+                self.bare_probes += u32::from(!with_role);
                 let ping = match self.mode {
                     Mode::Fine => Ok("PONG".into()),
                     Mode::Says(text) => Err(text.to_owned()),
@@ -289,6 +297,18 @@ fn a_killed_instance_is_reconnected_at_once_then_every_100_ms_and_down_at_the_de
     world.mode = Mode::Fine;
     world.run(300);
     assert_eq!(world.events.last().unwrap().1, "-sdown master m 127.0.0.1 6379");
+}
+
+#[test]
+fn under_crash_detection_every_probe_of_the_master_reads_its_offset() {
+    for crash_down_after_ms in [0, 100] {
+        let mut world = World::new(Assignment {
+            crash_down_after_ms,
+            ..assignment(5_000)
+        });
+        world.run(10_000);
+        assert_eq!(world.bare_probes == 0, crash_down_after_ms > 0);
+    }
 }
 
 #[test]
