@@ -146,6 +146,8 @@ pub(crate) fn step(cx: &mut Context<'_>) {
 fn advance(cx: &mut Context<'_>, number: u64, record: &SetAside, stage: &mut Stage) {
     let server = &record.server;
     let is_same_process = cx.facts(server).is_none_or(|facts| facts.run_id == record.run_id);
+    // Only a failover's leader changes roles until it has ended.
+    let is_led_by_another = (cx.group.plan.as_deref()).is_some_and(|plan| plan.failover_leader != cx.node.me);
     match stage {
         // A snapshot that has begun is worth finishing, whatever happens to the group.
         Stage::Pausing(_) if !cx.group.replicas.contains_key(server) => {
@@ -155,6 +157,9 @@ fn advance(cx: &mut Context<'_>, number: u64, record: &SetAside, stage: &mut Sta
             *stage = Stage::Done(Failure::Interrupted.with("it stopped answering, or restarted"));
         }
         Stage::Pausing(_) if cx.group.is_replacing_master() => {}
+        Stage::Pausing(_) if is_led_by_another => {
+            *stage = Stage::Done(Failure::Interrupted.with("another sentinel has begun a failover"));
+        }
         Stage::Pausing(_) => {
             let is_due = cx
                 .work
@@ -167,7 +172,9 @@ fn advance(cx: &mut Context<'_>, number: u64, record: &SetAside, stage: &mut Sta
             }
             cx.wake_in(ASK_AGAIN_MS);
         }
-        Stage::Parking if may_hold(cx, record) => drop(send_throttled(cx, server, RoleChange::ParkSource)),
+        Stage::Parking if may_hold(cx, record) && !is_led_by_another => {
+            send_throttled(cx, server, RoleChange::ParkSource);
+        }
         Stage::Reading | Stage::Parking | Stage::Done(_) => {}
     }
     if let Stage::Done(result) = stage {

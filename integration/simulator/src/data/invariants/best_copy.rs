@@ -35,6 +35,8 @@ pub(super) struct BestCopy {
     foreign: BTreeSet<usize>,
     /// The master that the last automatic failover replaced and when, until it is linked again.
     unattached: Option<(usize, u64)>,
+    /// When a failover was last proposed.
+    pub(super) proposed_at: u64,
     /// The data of the named replica when its plan was opened.
     named: Option<Point>,
 }
@@ -143,7 +145,13 @@ impl World {
         let unattached = self.invariants.best_copy.unattached;
         // A plan against an unrelated server never waits, and may be committed after that server has ended.
         let was_foreign = self.invariants.best_copy.foreign.contains(&old);
+        // A slow commit does not make a decision early, if the master has answered only since.
+        let copies = &self.invariants.best_copy;
         self.is_early(old)
+            && copies
+                .answered_at
+                .get(&old)
+                .is_none_or(|at| *at <= copies.proposed_at)
             && !was_foreign
             && unattached.is_some_and(|(_, at)| self.now - at < REATTACH_WITHIN_MS)
     }

@@ -120,6 +120,9 @@ impl World {
 
     /// Records a proposed loss count, which may be committed late, or checks a proposed switch.
     pub(crate) fn note_proposal(&mut self, node: usize, command: &Command) {
+        if matches!(command, Command::OpenFailover(_)) {
+            self.invariants.best_copy.proposed_at = self.now;
+        }
         if let Command::RecordLoss {
             failover_epoch,
             bytes,
