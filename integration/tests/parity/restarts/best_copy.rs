@@ -169,6 +169,27 @@ mod needs_root {
         })
     }
 
+    /// Only the replica with priority 0 has what the master took between its restarts.
+    #[test]
+    fn a_replica_on_a_discarded_branch_is_copied() -> Result<()> {
+        let mut emptied = away(Exit::Kill, 0, 9_000);
+        if let Event::Outage(outage) = &mut emptied {
+            outage.returns_empty = true;
+        }
+        let events = [
+            (0, away(Exit::Kill, 0, 2_000)),
+            (110, away(Exit::Kill, 1, 23_000)),
+            (12_000, emptied),
+        ];
+        let mut plan = default_plan(Persistence::AofAlways, &[Replica::Current; 2], &events);
+        plan.priorities[2] = 0;
+        run_all(&[plan], |result| {
+            let outcomes = &result.set_aside;
+            outcomes.get("In a copy") > Some(&20)
+                && outcomes.keys().all(|name| !name.starts_with("Overwritten"))
+        })
+    }
+
     #[test]
     fn a_replica_that_restarts_empty_does_not_replace_a_stalled_master() -> Result<()> {
         let events = [

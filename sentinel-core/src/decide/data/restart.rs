@@ -7,6 +7,7 @@
 //! | Was last seen with data, and loaded nothing or an unfinished AOF | A server with data |
 //! | Has an AOF, and `appendfsync always`, connections that closed while it was still answering, or a longer file than the replica's offset explains | The master |
 //! | Any other, while a replica has outlived it, was linked until the master's end, and has the last offset seen | That replica |
+//! | Any other, if it ended within 2 s of its promotion, and a running server was current then | That server |
 //! | Any other | The master |
 
 use sentinel_proto::{EvidenceClass, HostPort};
@@ -22,6 +23,8 @@ use crate::observe::odown::OPINION_TTL_MS;
 
 /// How long a verdict waits for the replicas to report what they have.
 const REPORTS_WITHIN_MS: u64 = 1_000;
+/// How long a replica may need to link to a new master. Redis 6.2 connects once a second.
+const LINK_WITHIN_MS: u64 = 2_000;
 /// How long the other sentinels get to reach the same verdict.
 const AGREE_WITHIN_MS: u64 = 3_000;
 
@@ -217,9 +220,27 @@ fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bo
         _ if has_foreign_data(view, master) => has_history,
         _ => match survivor {
             Some(position) => beats_loaded_data(view, &position) && !is_outvoted(view, server),
-            None => was_awaited(view, server),
+            None => was_awaited(view, server) || had_no_time_to_link(view, server),
         },
     }
+}
+
+/// Whether the master ended right after its promotion, and this running server was current then. No replica can have confirmed
+/// a later write.
+fn had_no_time_to_link(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let master = &view.group.address;
+    let last_seen = view
+        .snapshot(master)
+        .and_then(|master| master.memory.predecessor_seen);
+    let fork = (view.recorded_master_id()).and_then(|id| view.chain.fork_position(id));
+    let (Some(fork), Some(position)) = (fork, view.position(server)) else {
+        return false;
+    };
+    (last_seen.zip(view.switched_at)).is_some_and(|(seen, at)| seen <= at.plus(LINK_WITHIN_MS))
+        && !view.has_restarted(server)
+        && is_within_lag_limit(view, &position, fork)
+        && !has_whole_aof(view, &position)
+        && !is_outvoted(view, server)
 }
 
 /// Whether too many sentinels keep a master with an AOF for a failover to begin, although they have had time to compare it with
@@ -259,18 +280,29 @@ fn was_awaited(view: &GroupView<'_>, server: &HostPort) -> bool {
             .all(|other| survivor_position(view, other).is_none() && ended(other) <= ended(server))
 }
 
-/// The table's last three lines, for a replica at `position` that outlived the master.
+/// The table's second line, for a replica at `position`.
+fn has_whole_aof(view: &GroupView<'_>, position: &Position) -> bool {
+    let master = &view.group.address;
+    let end = view.end(master);
+    view.snapshot(master).is_some_and(|snapshot| snapshot.has_aof)
+        && (view.settings.is_some_and(|settings| settings.syncs_every_write)
+            || end.is_some_and(|end| end.left_whole_aof || end.has_longer_aof_than(position)))
+}
+
+/// The table's second and third lines, for a replica at `position` that outlived the master.
 fn beats_loaded_data(view: &GroupView<'_>, position: &Position) -> bool {
     let master = &view.group.address;
     let end = view.end(master);
-    let has_whole_aof = view.snapshot(master).is_some_and(|snapshot| snapshot.has_aof)
-        && (view.settings.is_some_and(|settings| settings.syncs_every_write)
-            || end.is_some_and(|end| end.left_whole_aof || end.has_longer_aof_than(position)));
     let recorded = view.record(master).and_then(|record| record.position.as_ref());
     let last_seen = end.map(|end| &end.position).or(recorded);
-    let lacked = last_seen.and_then(|last_seen| view.chain.excess(last_seen, position, false));
     // The last bytes that a sentinel saw may have been on their way when the power failed. The file lacks more.
-    !has_whole_aof && lacked.is_some_and(|lacked| lacked.is_exact && lacked.bytes <= lag_limit(view))
+    !has_whole_aof(view, position)
+        && last_seen.is_some_and(|last_seen| is_within_lag_limit(view, position, last_seen))
+}
+
+fn is_within_lag_limit(view: &GroupView<'_>, position: &Position, of: &Position) -> bool {
+    let lacked = view.chain.excess(of, position, false);
+    lacked.is_some_and(|lacked| lacked.is_exact && lacked.bytes <= lag_limit(view))
 }
 
 /// The replica to detach while the master's process is gone or has not been judged. It would otherwise copy the next process at that

@@ -5,7 +5,7 @@
 //! | Any that a planned failover has compared | No |
 //! | A master, whose last report proves nothing | Yes, unless it is a promoted replica without writes |
 //! | A replica with a comparable offset | If it is ahead of the fork, and no other copy has those writes |
-//! | Any other replica with data | If it is a former master or unknown, or after `ACCEPT-LOSS` |
+//! | Any other replica with data | If it is a former master, unknown or on another branch of the history, or after `ACCEPT-LOSS` |
 //!
 //! Under `durability sync`, only `ACCEPT-LOSS` discards confirmed writes, so nothing else is copied.
 
@@ -80,15 +80,27 @@ fn is_due(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) ->
         return !is_manually_promoted(view, server) || snapshot.is_written();
     }
     let position = view.position(server);
-    match position.and_then(|position| bytes_after_fork(view, &position, snapshot.former.as_ref())) {
+    match position
+        .as_ref()
+        .and_then(|position| bytes_after_fork(view, position, snapshot.former.as_ref()))
+    {
         Some(bytes) => bytes > 0,
         None => {
             let is_ordinary = view
                 .record(server)
                 .is_some_and(|record| record.in_sync || !record.was_master);
-            !snapshot.is_empty && (is_discarded || !is_ordinary)
+            let is_astray = position.is_some_and(|position| is_on_another_branch(view, &position));
+            !snapshot.is_empty && (is_discarded || !is_ordinary || is_astray)
         }
     }
+}
+
+/// Whether a position is under an ID of the group from which the master does not descend. Where they forked may be unknown.
+fn is_on_another_branch(view: &GroupView<'_>, position: &Position) -> bool {
+    let end = view.recorded_end().filter(|_| view.chain.knows(&position.id));
+    let master = view.last_snapshot(&view.group.address);
+    end.is_some_and(|end| view.chain.reach(&end, &position.id).is_none())
+        && master.is_some_and(|master| master.id != position.id)
 }
 
 /// Whether the last failover had `ACCEPT-LOSS`, and the server has not been in sync since.

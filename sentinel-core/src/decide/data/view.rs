@@ -55,6 +55,8 @@ pub struct GroupView<'a> {
     pub(super) settings: Option<MasterSettings>,
     /// The sentinels' opinions of the master.
     pub(super) opinions: Option<&'a Opinions>,
+    /// When this sentinel learned of the present master.
+    pub(super) switched_at: Option<MonoTime>,
     /// How much of `data-grace` has been spent waiting for unreachable servers.
     waited_ms: u64,
     pub(super) now: MonoTime,
@@ -81,6 +83,7 @@ impl<'a> GroupView<'a> {
             redis_sentinel: None,
             settings: None,
             opinions: None,
+            switched_at: None,
             waited_ms: group.lineage.held_ms,
             now,
             wall,
@@ -102,6 +105,11 @@ impl<'a> GroupView<'a> {
     pub(crate) fn with_opinions(self, opinions: &'a Opinions) -> Self {
         let opinions = Some(opinions);
         Self { opinions, ..self }
+    }
+
+    pub(crate) fn with_switch(self, at: MonoTime) -> Self {
+        let switched_at = Some(at).filter(|_| self.group.config_epoch > 0);
+        Self { switched_at, ..self }
     }
 
     /// What `discard` has and `keep` lacks.

@@ -61,6 +61,7 @@ impl GroupObservations {
             .with_redis_sentinel(self.redis_sentinel.as_deref())
             .with_settings(self.surveyed.master)
             .with_opinions(&self.opinions)
+            .with_switch(self.config_since)
     }
 
     /// Whether another process than the recorded one has answered at the master's address. This is cheaper than a view.

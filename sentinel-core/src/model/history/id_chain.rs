@@ -155,10 +155,7 @@ impl IdChain {
 
     /// Whether a server reported where this ID forked from another one.
     pub(crate) fn has_seen_fork(&self, id: &str) -> bool {
-        let branch = self.branches.iter().rev().find(|branch| branch.id == id);
-        branch
-            .and_then(|branch| branch.fork.as_ref())
-            .is_some_and(|fork| !fork.is_fuzzy)
+        self.fork_position(id).is_some()
     }
 
     /// Whether no ID has been recorded.
@@ -238,6 +235,18 @@ impl IdChain {
         ancestors
             .find(|ancestor| ancestor.id == id)
             .map(|ancestor| ancestor.offset)
+    }
+
+    /// Where a server has reported that this ID forked.
+    pub(crate) fn fork_position(&self, id: &str) -> Option<&Position> {
+        let fork = self
+            .branches
+            .iter()
+            .rev()
+            .find(|branch| branch.id == id)?
+            .fork
+            .as_ref()?;
+        (!fork.is_fuzzy).then_some(&fork.parent)
     }
 
     /// The bytes at the end of `of`'s stream that `over` lacks; `None` unless servers have reported the forks that this depends on.

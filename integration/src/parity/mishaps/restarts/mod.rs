@@ -87,7 +87,7 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
     let lacking =
         |server| BTreeSet::from_iter(lost(&site, &written, server).iter().map(|write| write.number));
     let lacking: Vec<_> = (0..site.servers.len()).map(lacking).collect();
-    let fate = |number| match lacking[master].contains(number) {
+    let fate = |number: &u64| match lacking[master].contains(number) {
         false => Fate::Kept,
         true if lacking.iter().all(|lost| lost.contains(number)) => Fate::Destroyed,
         true => Fate::Held,
@@ -116,7 +116,7 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
         wrongly_lost: wrongly_lost.collect(),
         master,
         pauses: site.pauses(),
-        set_aside: set_aside::outcomes(&site, &confirmed, &written.acknowledged, &lacking[master])?,
+        set_aside: set_aside::outcomes(&site, &confirmed, &written.acknowledged, fate)?,
         writes: writes
             .map(|write| (history.ms(write.at), fate(&write.number)))
             .collect(),

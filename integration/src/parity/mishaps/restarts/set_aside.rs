@@ -1,11 +1,12 @@
 //! The third verdict: of the acknowledged writes that the last master lacks, and that a server still had when the surviving history
 //! took its next write, which are in a copy that a sentinel has set aside.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::Result;
 
 use super::confirmed::{Confirmed, FIRST_SAMPLED};
+use super::verdict::Fate;
 use crate::harness::sentinel::GROUP;
 use crate::harness::writer::Write;
 use crate::parity::mishaps::site::Site;
@@ -18,10 +19,11 @@ pub(super) fn outcomes(
     site: &Site,
     samples: &Confirmed,
     writes: &[Write],
-    lost: &BTreeSet<u64>,
+    fate: impl Fn(&u64) -> Fate,
 ) -> Result<Outcomes> {
     let mut outcomes = Outcomes::new();
-    if lost.is_empty() || !site.program.is_ours() {
+    let is_lost = |write: &Write| fate(&write.number) != Fate::Kept;
+    if !writes.iter().any(is_lost) || !site.program.is_ours() {
         return Ok(outcomes);
     }
     let saved = site.set_aside_numbers()?;
@@ -32,7 +34,6 @@ pub(super) fn outcomes(
     );
     let attempts = attempts.unwrap_or_default();
     let failure = (attempts.as_array().into_iter().flatten()).find_map(|attempt| attempt["reason"].as_str());
-    let is_lost = |write: &Write| lost.contains(&write.number);
     for (index, write) in writes.iter().enumerate().filter(|(_, write)| is_lost(write)) {
         // The nearest sampled write stands for this one.
         let sampled = writes.get((index + FIRST_SAMPLED / 2) / FIRST_SAMPLED * FIRST_SAMPLED);
@@ -40,9 +41,11 @@ pub(super) fn outcomes(
         let both = sampled.filter(|sampled| is_lost(sampled)).zip(next_kept);
         let outcome = if saved.contains(&write.number) {
             "In a copy".to_owned()
+        } else if fate(&write.number) == Fate::Held {
+            "On a server that was not overwritten".to_owned()
         } else if both.is_some_and(|(sampled, kept)| samples.was_seen(sampled.number, kept.at)) {
             format!(
-                "Still on a server, not saved ({})",
+                "Overwritten without a copy ({})",
                 failure.unwrap_or("no attempt failed")
             )
         } else {

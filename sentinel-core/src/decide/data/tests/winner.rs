@@ -278,6 +278,27 @@ fn a_sentinel_that_missed_the_close_of_the_master_gives_way() {
 }
 
 #[test]
+fn a_server_that_had_no_time_to_link_beats_an_old_snapshot_of_the_new_master() {
+    const UNLINKED: &str = "role:slave master_link_status:down master_link_down_since_seconds:-1";
+    for (lived_ms, expected) in [(1_500, Verdict::Stale), (2_500, Verdict::Keep)] {
+        let mut world = World::new();
+        let switched_at = world.now;
+        world.group.config_epoch = 1;
+        world
+            .kill(TWO)
+            .see(ONE, &[UNLINKED])
+            .see(MASTER, &[PROMOTED])
+            .record();
+        world.now = switched_at.plus(lived_ms);
+        world.see(MASTER, &[PROMOTED, "master_repl_offset:50000"]);
+        world
+            .see(MASTER, &[RESTARTED, NO_HISTORY, OLD_SNAPSHOT])
+            .see(ONE, &[UNLINKED]);
+        assert_eq!(verdict(&world.view().with_switch(switched_at)), Some(expected));
+    }
+}
+
+#[test]
 fn a_whole_aof_beats_a_current_replica() {
     assert_eq!(
         World::with_aof().master_closes().judge(&[AOF], &[]),
