@@ -380,11 +380,10 @@ impl Promoted {
         if !ledger.is_chosen(plan.failover_epoch, &self.server, &self.receipt) {
             return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
         }
-        let old = receipts(cx)
-            .values()
-            .find(|receipt| receipt.run_id == ledger.master);
-        // With strays (replicas that were released while unreachable), the ledger's master is already the promoted server.
-        let old = old.filter(|_| ledger.replicas.is_empty());
+        // After a repeated choice, or with strays (replicas that were released while unreachable), the ledger's master is already the
+        // promoted server.
+        let old = receipts(cx).get(&plan.old_address);
+        let old = old.filter(|receipt| receipt.run_id == ledger.master && ledger.replicas.is_empty());
         let branch = old
             .zip(self.receipt.fork.as_ref())
             .filter(|(old, fork)| old.position.id == fork.id);

@@ -5,7 +5,7 @@
 //! | Any that a planned failover has compared | No |
 //! | A master, whose last report proves nothing | Yes, unless it is a promoted replica without writes |
 //! | A replica with a comparable offset | If it is ahead of the fork, and no other copy has those writes |
-//! | Any other replica with data | If it is a former master, unknown or on another branch of the history, or after `ACCEPT-LOSS` |
+//! | Any other replica with data | If it is a former master or unknown, if the master was promoted without an offset, or after `ACCEPT-LOSS` |
 //!
 //! Under `durability sync`, only `ACCEPT-LOSS` discards confirmed writes, so nothing else is copied.
 
@@ -15,13 +15,15 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use super::GroupView;
 use super::protection::{is_given_up, is_manually_promoted};
 use super::unrelated::is_unrelated;
-use crate::commit::{PlanCause, Step};
+use crate::commit::{Plan, PlanCause, Step};
 use crate::model::history::{Branch, Position};
 use crate::model::instance::ServerSnapshot;
 use crate::model::set_aside::{CopyResult, Failure, Reading, SetAside};
 
 /// After this many interrupted attempts the server is attached without a copy, because the copy may be what stops it.
 const MAX_INTERRUPTIONS: usize = 3;
+/// How long a server waits for another one's copy. If both need a snapshot at once, the later one may have to do without.
+const TURN_MS: u64 = 1_000;
 /// How much of the stream before the fork is searched for `SELECT`.
 const LOOK_BACK_BYTES: u64 = 1024 * 1024;
 
@@ -56,7 +58,13 @@ pub(crate) fn before_overwrite(view: &GroupView<'_>, server: &HostPort) -> Befor
     match group.set_aside.iter().find(|(_, record)| has_same_writes(record)) {
         Some((number, record)) if record.is_open() => BeforeOverwrite::Await(*number),
         Some(_) => BeforeOverwrite::Nothing,
-        None => BeforeOverwrite::Copy,
+        None => {
+            let is_new = |record: &SetAside| record.is_open() && view.wall.ms_since(record.at) < TURN_MS;
+            let other = group.set_aside.iter().find(|(_, record)| is_new(record));
+            other.map_or(BeforeOverwrite::Copy, |(number, _)| {
+                BeforeOverwrite::Await(*number)
+            })
+        }
     }
 }
 
@@ -89,18 +97,24 @@ fn is_due(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) ->
             let is_ordinary = view
                 .record(server)
                 .is_some_and(|record| record.in_sync || !record.was_master);
-            let is_astray = position.is_some_and(|position| is_on_another_branch(view, &position));
-            !snapshot.is_empty && (is_discarded || !is_ordinary || is_astray)
+            // The master was promoted without an offset, and has at least what it was last known to have.
+            let is_behind = |position: &Position| {
+                let excess = (view.recorded_end()).and_then(|end| view.chain.excess(position, &end, false));
+                excess.is_some_and(|excess| excess.bytes == 0)
+            };
+            let may_be_ahead = position.is_some_and(|position| !is_behind(&position))
+                && view
+                    .switches()
+                    .next()
+                    .is_some_and(|plan| predates(view, server, plan));
+            !snapshot.is_empty && (is_discarded || !is_ordinary || may_be_ahead)
         }
     }
 }
 
-/// Whether a position is under an ID of the group from which the master does not descend. Where they forked may be unknown.
-fn is_on_another_branch(view: &GroupView<'_>, position: &Position) -> bool {
-    let end = view.recorded_end().filter(|_| view.chain.knows(&position.id));
-    let master = view.last_snapshot(&view.group.address);
-    end.is_some_and(|end| view.chain.reach(&end, &position.id).is_none())
-        && master.is_some_and(|master| master.id != position.id)
+/// Whether a server has not been in sync since this failover.
+fn predates(view: &GroupView<'_>, server: &HostPort, plan: &Plan) -> bool {
+    (view.record(server)).is_none_or(|record| Some(record.seen) <= plan.decided_at())
 }
 
 /// Whether the last failover had `ACCEPT-LOSS`, and the server has not been in sync since.
@@ -111,10 +125,7 @@ fn is_discarded_under_sync(view: &GroupView<'_>, server: &HostPort) -> bool {
         .as_deref()
         .or(group.history.last().map(|closed| &closed.plan));
     last.is_some_and(|plan| {
-        plan.cause == PlanCause::Named { accept_loss: true }
-            && view
-                .record(server)
-                .is_none_or(|record| Some(record.seen) <= plan.decided_at())
+        plan.cause == PlanCause::Named { accept_loss: true } && predates(view, server, plan)
     })
 }
 

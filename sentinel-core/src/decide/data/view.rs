@@ -275,7 +275,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// Whether a replica receives the master's present stream, directly or through another replica.
-    pub(super) fn is_streaming(&self, replica: &HostPort) -> bool {
+    pub(crate) fn is_streaming(&self, replica: &HostPort) -> bool {
         let both = self.snapshot(replica).zip(self.snapshot(&self.group.address));
         both.is_some_and(|(snapshot, master)| snapshot.is_linked && snapshot.id == master.id)
     }

@@ -150,7 +150,7 @@ fn advance(cx: &mut Context<'_>, number: u64, record: &SetAside, stage: &mut Sta
     let is_led_by_another = (cx.group.plan.as_deref()).is_some_and(|plan| plan.failover_leader != cx.node.me);
     match stage {
         // A snapshot that has begun is worth finishing, whatever happens to the group.
-        Stage::Pausing(_) if !cx.group.replicas.contains_key(server) => {
+        Stage::Pausing(_) if !cx.group.replicas.contains_key(server) || cx.view().is_streaming(server) => {
             *stage = Stage::Done(CopyResult::NothingLost)
         }
         Stage::Pausing(since) if !is_same_process || cx.now.ms_since(*since) >= PAUSE_WITHIN_MS => {
