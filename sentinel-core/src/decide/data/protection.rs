@@ -102,7 +102,7 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
         } else {
             Protection::MasterEmpty
         })
-    } else if was_not_awaited(view, server) {
+    } else if was_not_awaited(view, server) && !is_being_set_aside(view, server) {
         Overwrite::Protect(Protection::NotAwaited)
     } else if is_disputed(view, snapshot.follows.as_ref().unwrap_or(server)) {
         Overwrite::Disputed
