@@ -7,11 +7,11 @@
 use sentinel_proto::HostPort;
 
 use super::restart::{has_lost_part, verdict};
-use super::set_aside::is_being_set_aside;
+use super::set_aside::{is_being_set_aside, predates};
 use super::unrelated::{is_unrelated, outside_replica};
 use super::{GroupView, Loss};
 use crate::commit::{Plan, RefusalReason};
-use crate::model::history::{Protection, Record};
+use crate::model::history::Protection;
 use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot};
 use crate::observe::repair_delay::{has_linked_replica, is_decided};
 use crate::time::MonoTime;
@@ -253,12 +253,12 @@ fn was_not_awaited(view: &GroupView<'_>, server: &HostPort) -> bool {
         .as_ref()
         .map(|given_up| given_up.current_epoch);
     view.switches().any(|plan: &Plan| {
-        let is_older = |record: &Record| Some(record.seen) <= plan.decided_at();
         plan.refused
             .iter()
             .any(|r| r.reason == RefusalReason::NotAwaited && r.replica == *server)
             && accepted < Some(plan.failover_epoch)
-            && view.record(server).is_some_and(is_older)
+            && view.record(server).is_some()
+            && predates(view, server, plan)
     })
 }
 

@@ -5,7 +5,7 @@ use sentinel_proto::{HostPort, WallTime};
 use super::GroupView;
 use super::lag::lag_limit;
 use super::restart::{Verdict, may_have_lost_data, verdict};
-use super::unrelated::{has_foreign_data, is_unrelated};
+use super::unrelated::{has_foreign_data, is_copied_id};
 use crate::model::history::{Branch, Position, Record};
 use crate::model::instance::{MAX_CLOCK_SKEW_MS, ReportedRole, ServerSnapshot, Start};
 
@@ -94,14 +94,7 @@ pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSn
     }
     if !chain.knows(&snapshot.id) && snapshot.branch(&chain).is_none() {
         // The server may have copied an unrelated one, whose ID must not enter the group's history.
-        let is_foreign = |id: &str| {
-            view.group.servers().any(|other| {
-                other != server
-                    && is_unrelated(view, other)
-                    && view.last_snapshot(other).is_some_and(|other| other.id == id)
-            })
-        };
-        let former = snapshot.former.as_ref().filter(|former| !is_foreign(&former.id));
+        let former = (snapshot.former.as_ref()).filter(|former| !is_copied_id(view, server, &former.id));
         let is_replaced = server == master && has_foreign_data(view, server);
         let parent = match started_empty {
             true => view.end(server).and_then(|end| end.empty_at.as_ref()),

@@ -14,7 +14,7 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 
 use super::GroupView;
 use super::protection::{is_given_up, is_manually_promoted};
-use super::unrelated::is_unrelated;
+use super::unrelated::{is_copied_id, is_unrelated};
 use crate::commit::{Plan, PlanCause, Step};
 use crate::model::history::{Branch, Position};
 use crate::model::instance::ServerSnapshot;
@@ -102,7 +102,8 @@ fn is_due(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) ->
                 let excess = (view.recorded_end()).and_then(|end| view.chain.excess(position, &end, false));
                 excess.is_some_and(|excess| excess.bytes == 0)
             };
-            let may_be_ahead = position.is_some_and(|position| !is_behind(&position))
+            let may_be_ahead = position
+                .is_some_and(|position| !is_behind(&position) && !is_copied_id(view, server, &position.id))
                 && view
                     .switches()
                     .next()
@@ -113,7 +114,7 @@ fn is_due(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) ->
 }
 
 /// Whether a server has not been in sync since this failover.
-fn predates(view: &GroupView<'_>, server: &HostPort, plan: &Plan) -> bool {
+pub(super) fn predates(view: &GroupView<'_>, server: &HostPort, plan: &Plan) -> bool {
     (view.record(server)).is_none_or(|record| Some(record.seen) <= plan.decided_at())
 }
 

@@ -24,6 +24,15 @@ pub(crate) fn is_unrelated(view: &GroupView<'_>, server: &HostPort) -> bool {
         || outside_replica(view, server).is_some_and(|snapshot| snapshot.is_linked)
 }
 
+/// Whether `server` has this replication ID from another server, which is unrelated.
+pub(super) fn is_copied_id(view: &GroupView<'_>, server: &HostPort, id: &str) -> bool {
+    view.group.servers().any(|other| {
+        other != server
+            && view.last_snapshot(other).is_some_and(|other| other.id == id)
+            && is_unrelated(view, other)
+    })
+}
+
 /// A new process at a replica's address that lacks the group's history, and has a master outside the group. If its link comes
 /// up, it is another deployment's new replica. If not, it belongs to the group and has an outdated configuration file.
 pub(super) fn outside_replica<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a ServerSnapshot> {
