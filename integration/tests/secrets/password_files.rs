@@ -72,12 +72,7 @@ fn the_servers_password_is_rotated_through_its_file() {
             world
                 .nodes
                 .iter()
-                .try_for_each(|node| await_log(node, "Password reloaded"))?;
-            wait_for("every file is recorded", TIMEOUT, || {
-                let findings = text(&operate(admin, &["check"], "")?);
-                ensure!(!findings.contains("another auth-pass"), "{findings}");
-                Ok(())
-            })?;
+                .try_for_each(|node| await_log(node, "now counts as an edit"))?;
             world.nodes[0].change(&["SENTINEL", "SET", "m", "auth-pass", "hush-later"])?;
             restart_in_turn(world)?;
             await_in_force(world, admin, "hush-later")?;

@@ -113,6 +113,7 @@ impl OwnFile {
         };
         let is_done = propose_all(commands, raft, by).await;
         if is_done {
+            tracing::info!("The changed password file now counts as an edit of this sentinel");
             (self.read, self.operator, self.is_inherited) = (with_passwords(&self.read), operator, false);
         }
         is_done
