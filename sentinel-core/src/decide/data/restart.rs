@@ -14,7 +14,6 @@ use sentinel_proto::{EvidenceClass, HostPort};
 
 use super::in_sync::{is_recorded_in_sync, stayed_in_sync, survivor_position, was_linked};
 use super::lag::lag_limit;
-use super::selection::best;
 use super::unrelated::{has_foreign_data, is_unrelated};
 use super::{GroupView, Loss};
 use crate::model::history::{Position, Record};
@@ -305,11 +304,14 @@ fn is_within_lag_limit(view: &GroupView<'_>, position: &Position, of: &Position)
     lacked.is_some_and(|lacked| lacked.is_exact && lacked.bytes <= lag_limit(view))
 }
 
-/// The replica to detach while the master's process is gone or has not been judged. It would otherwise copy the next process at that
-/// address before any sentinel could act. A replica whose link is up may still be receiving, and is rule 6's witness.
-pub(crate) fn copy_to_detach<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
+/// The replicas to detach while the master's process is gone or has not been judged. They would otherwise copy the next process at
+/// that address before any sentinel could act, and confirm its writes. A replica whose link is up may still be receiving, and is
+/// rule 6's witness.
+pub(crate) fn copies_to_detach<'a>(view: &GroupView<'a>) -> Vec<&'a HostPort> {
     let master = &view.group.address;
-    let (facts, last) = view.instances.get(master).zip(view.last_snapshot(master))?;
+    let Some((facts, last)) = view.instances.get(master).zip(view.last_snapshot(master)) else {
+        return Vec::new();
+    };
     let has_ended = facts.class == EvidenceClass::Refused
         || last.memory.has_closed && !facts.connected && facts.silent_since.is_some()
         || view.has_restarted(master)
@@ -318,17 +320,18 @@ pub(crate) fn copy_to_detach<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
     let is_off = view.are_rules_off()
         || view.settings.is_some_and(|settings| settings.delays_full_syncs)
         || view.group.downtime(master, view.wall).is_some();
-    if !has_ended || is_off {
-        return None;
-    }
     // A backup that was restored on all servers is accepted only once they replicate.
     let has_copy = |replica: &&HostPort| {
-        is_candidate(view, replica)
+        seeks_master(view, replica)
+            && is_candidate(view, replica)
             && view.has_data(replica)
             && view.record(replica).is_some()
             && !has_foreign_data(view, replica)
     };
-    best(view, view.replicas().filter(has_copy).collect()).filter(|replica| seeks_master(view, replica))
+    match has_ended && !is_off {
+        true => view.replicas().filter(has_copy).collect(),
+        false => Vec::new(),
+    }
 }
 
 /// Whether a replica is trying to connect to the master's address.

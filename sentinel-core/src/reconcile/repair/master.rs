@@ -1,14 +1,15 @@
 //! Repairs the master's role between failovers.
 //!
 //! Under `data-park`, a restarted master and the replicas that might copy it are parked: pointed at an unreachable master, so that
-//! they keep their data and accept no writes. The best replica of a master whose process has ended is parked in any case. A master that wrongly reports the replica role is made writable again.
+//! they keep their data and accept no writes. The replicas of a master whose process has ended are parked in any case.
+//! A master that wrongly reports the replica role is made writable again.
 
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
 use super::send_throttled;
 use crate::decide::data::gate::RoleChange;
-use crate::decide::data::restart::{Verdict, copy_to_detach, seeks_master, verdict};
+use crate::decide::data::restart::{Verdict, copies_to_detach, seeks_master, verdict};
 use crate::decide::data::selection::should_restore_master;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::reconcile::context::Context;
@@ -22,7 +23,15 @@ pub(super) fn step(cx: &mut Context<'_>) {
         let again = send_throttled(cx, &cx.group.address, change);
         cx.wake_at(again);
     }
-    for replica in copy_to_detach(&cx.view()).into_iter().chain(replicas_at_risk(cx)) {
+    detach_replicas(cx);
+}
+
+/// Parks the replicas that would copy the next process at the master's address.
+pub(crate) fn detach_replicas(cx: &mut Context<'_>) {
+    for replica in copies_to_detach(&cx.view())
+        .into_iter()
+        .chain(replicas_at_risk(cx))
+    {
         send_throttled(cx, replica, RoleChange::Detach);
     }
 }

@@ -5,7 +5,7 @@
 
 pub(super) mod isolation;
 pub(super) mod loss;
-mod master;
+pub(super) mod master;
 pub(super) mod need;
 pub(super) mod replicas;
 pub(super) mod set_aside;
@@ -54,7 +54,10 @@ pub(super) struct Repairs {
 #[derive(Debug, Default)]
 pub(super) struct Attempt {
     tries: u32,
+    /// When it may next be told to replicate.
     not_before: Option<MonoTime>,
+    /// When it may get the next of the other role changes. Parking must not wait because it has just been told to replicate.
+    repeat_at: MonoTime,
     /// Its progress in the open plan.
     pub(super) stage: Option<Reconf>,
     /// When it last made progress in that plan: it was told to replicate, or was seen copying the master.
@@ -130,10 +133,12 @@ pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
 fn send_throttled(cx: &mut Context<'_>, server: &HostPort, change: RoleChange<'_>) -> MonoTime {
     let again = cx.now.plus(cx.with_slack(REPEAT_MS));
     let attempt = cx.work.repairs.attempts.entry(server.clone()).or_default();
-    if let Some(at) = attempt.not_before.filter(|at| *at > cx.now) {
-        return at;
+    if attempt.repeat_at > cx.now {
+        return attempt.repeat_at;
     }
-    attempt.not_before = Some(again);
-    cx.change_role(server, change, None);
+    if cx.change_role(server, change, None) {
+        let attempt = cx.work.repairs.attempts.entry(server.clone()).or_default();
+        (attempt.not_before, attempt.repeat_at) = (Some(again), again);
+    }
     again
 }

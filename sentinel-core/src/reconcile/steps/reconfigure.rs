@@ -10,12 +10,12 @@ use crate::commit::{Conclusion, Plan, PlanOutcome, Step};
 use crate::decide::data::protection::is_manually_promoted;
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::groups::Reconf;
-use crate::model::instance::ReplicationLink;
+use crate::model::instance::{InstanceFacts, ReplicationLink};
 use crate::operation::Operation;
 use crate::reconcile::context::{ASK_AGAIN_MS, Context, Reply};
 use crate::reconcile::repair::need::{Need, needs};
 use crate::reconcile::repair::replicas::{self, Writes};
-use crate::reconcile::repair::{loss, set_aside, sync};
+use crate::reconcile::repair::{loss, master, set_aside, sync};
 use crate::time::MonoTime;
 
 /// `REPLICAOF` also closes the monitor's connection, so a replica may appear unreachable for this long afterwards.
@@ -43,6 +43,12 @@ impl Reconfiguration {
         }
         match cx.group.ledger {
             Some(_) => sync::attach(cx, &needs),
+            None if cx
+                .facts(&cx.group.address)
+                .is_some_and(InstanceFacts::has_crashed) =>
+            {
+                master::detach_replicas(cx)
+            }
             None => repoint(cx, plan, &needs),
         }
         // Replicas cannot sync from a new master that is down or has restarted with less data, and the next failover must not wait.

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 
+use crate::harness::redis::info_fields;
 use crate::harness::resp::{Client, Value};
 use crate::harness::time::now;
 use crate::harness::writer::{Write, Writer, Written};
@@ -53,7 +54,7 @@ impl Confirmer {
             let ((running, stopped), server, writer) = (channel(), server.clone(), Arc::clone(&writer));
             let first = site.client.watch();
             let thread = std::thread::spawn(move || {
-                let (mut connection, mut samples) = (None, Vec::new());
+                let (mut sampler, mut samples) = (Sampler::default(), Vec::new());
                 while stopped.recv_timeout(SAMPLE_EVERY) == Err(RecvTimeoutError::Timeout) {
                     let writes = writer.written().acknowledged;
                     let asked = writes
@@ -65,11 +66,7 @@ impl Confirmer {
                     asked.extend(
                         (first.borrow().acknowledged.iter().step_by(FIRST_SAMPLED)).map(|write| write.number),
                     );
-                    // A role change closes the connection, so a failure counts only on a new one.
-                    samples.push((
-                        now(),
-                        (0..2).find_map(|_| sample(&server, &mut connection, &asked).ok()),
-                    ));
+                    samples.push((now(), sampler.sample(&server, &asked)));
                 }
                 samples
             });
@@ -91,13 +88,35 @@ impl Confirmer {
     }
 }
 
-fn sample(server: &Placement, connection: &mut Option<Client>, asked: &[u64]) -> Result<BTreeSet<u64>> {
-    let mut client = connection
-        .take()
-        .map_or_else(|| server.connect(REPLY_TIMEOUT), Ok)?;
-    let held = Written::present(&mut client, asked)?;
-    *connection = Some(client);
-    Ok(held)
+/// Asks one server again and again.
+#[derive(Default)]
+struct Sampler {
+    connection: Option<Client>,
+    run_id: Option<String>,
+}
+
+impl Sampler {
+    /// `None` if the server does not answer, or has restarted since the previous sample.
+    fn sample(&mut self, server: &Placement, asked: &[u64]) -> Option<BTreeSet<u64>> {
+        let before = self.run_id.clone();
+        // A role change closes the connection, so a failure counts only on a new one.
+        let held = (0..2).find_map(|_| self.ask(server, asked).ok());
+        held.filter(|_| before.is_none() || before == self.run_id)
+    }
+
+    fn ask(&mut self, server: &Placement, asked: &[u64]) -> Result<BTreeSet<u64>> {
+        let mut client = match self.connection.take() {
+            Some(client) => client,
+            None => {
+                let mut client = server.connect(REPLY_TIMEOUT)?;
+                self.run_id = info_fields(&mut client, "server")?.remove("run_id");
+                client
+            }
+        };
+        let held = Written::present(&mut client, asked)?;
+        self.connection = Some(client);
+        Ok(held)
+    }
 }
 
 impl Confirmed {

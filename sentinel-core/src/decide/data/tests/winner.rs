@@ -1,7 +1,7 @@
-//! Tests which copy wins: each line of the table in `restart.rs`, the order of candidates, and the replica that is detached.
+//! Tests which copy wins: each line of the table in `restart.rs`, the order of candidates, and the replicas that are detached.
 
 use super::super::early::{CrashDelay, crash_delay};
-use super::super::restart::copy_to_detach;
+use super::super::restart::copies_to_detach;
 use super::*;
 use crate::model::history::{Branch, Position};
 use crate::model::instance::ReportedRole;
@@ -299,6 +299,21 @@ fn a_server_that_had_no_time_to_link_beats_an_old_snapshot_of_the_new_master() {
 }
 
 #[test]
+fn a_copy_of_a_restarted_master_loses_before_that_master_shows_its_new_id() {
+    let mut world = World::new();
+    let few_keys = [RESTARTED, NO_HISTORY, "rdb_last_load_keys_loaded: keys:1"];
+    assert_eq!(world.master_restarts(&few_keys), Some(Verdict::Stale));
+    world.see(
+        ONE,
+        &[
+            LINKED,
+            "master_replid:y master_repl_offset:0 keys:1 slave_priority:1",
+        ],
+    );
+    assert_eq!(world.select().chosen, Some(at(TWO)));
+}
+
+#[test]
 fn a_whole_aof_beats_a_current_replica() {
     assert_eq!(
         World::with_aof().master_closes().judge(&[AOF], &[]),
@@ -426,20 +441,26 @@ fn the_highest_offset_wins_unless_the_failover_is_planned_or_that_replica_has_a_
 }
 
 #[test]
-fn the_best_replica_is_detached_once_its_link_is_down() {
-    let detached = |world: &World, settings| copy_to_detach(&world.view().with_settings(settings)).cloned();
+fn each_replica_is_detached_once_its_link_is_down() {
+    let detached = |world: &World, settings| {
+        Vec::from_iter(
+            copies_to_detach(&world.view().with_settings(settings))
+                .iter()
+                .map(|at| at.port),
+        )
+    };
     let mut world = World::new();
     world.see(ONE, &[CUT_OFF, "master_repl_offset:8900"]);
-    assert_eq!(detached(&world, None), None);
-    assert_eq!(detached(world.kill(MASTER), None), None);
-    assert_eq!(detached(world.see(TWO, &[CUT_OFF]), None), Some(at(TWO)));
+    assert!(detached(&world, None).is_empty());
+    assert_eq!(detached(world.kill(MASTER), None), [ONE]);
+    assert_eq!(detached(world.see(TWO, &[CUT_OFF]), None), [ONE, TWO]);
     let delays = MasterSettings {
         delays_full_syncs: true,
         ..SETTINGS
     };
-    assert_eq!(detached(&world, Some(delays)), None);
+    assert!(detached(&world, Some(delays)).is_empty());
     world.group.options.data_grace_ms = 0;
-    assert_eq!(detached(&world, None), None);
+    assert!(detached(&world, None).is_empty());
 }
 
 #[test]
