@@ -293,7 +293,7 @@ impl Group {
     /// Whether the master or a replica has this address.
     #[must_use]
     pub fn has_server(&self, address: &HostPort) -> bool {
-        self.servers().any(|server| server == address)
+        self.address == *address || self.replicas.contains_key(address)
     }
 
     /// Whether the group has only gained information since `earlier`, so that a reader can skip that version and miss no transition.

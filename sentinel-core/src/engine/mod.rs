@@ -46,6 +46,9 @@ use crate::time::MonoTime;
 /// Probes are throttled during startup above this many masters. With fewer, startup takes only a few seconds anyway.
 const THROTTLED_START_GROUPS: usize = 400;
 
+/// A group with fewer replicas is evaluated at once. One with 256 waits for 16 ms.
+const REPLICAS_PER_BATCH_MS: usize = 16;
+
 /// The groups' state, and the reconciler that acts on it.
 #[derive(Debug)]
 pub struct Engine {
@@ -141,7 +144,10 @@ impl Engine {
         self.core.probe_levels.many_are_unreachable = self.core.unreachable.are_many();
         match if tilt_changed { Touched::All } else { touched } {
             Touched::None => {}
-            Touched::One(name) => self.evaluate(&name, now, wall, &mut changed, effects),
+            Touched::One(name) => match self.batch_ms(&name) {
+                0 => self.evaluate(&name, now, wall, &mut changed, effects),
+                ms => self.core.schedule.advance(&name, now.plus(ms), now),
+            },
             Touched::Some(names) => {
                 for name in names {
                     self.evaluate(&name, now, wall, &mut changed, effects);
@@ -165,6 +171,17 @@ impl Engine {
             effects.push(GroupsEffect::Broadcast(changed));
         }
         self.core.tilt.expect_wake(self.poll_timeout(now));
+    }
+
+    /// How long a group collects inputs before it is evaluated. Both their rate and the cost of an evaluation grow with its servers.
+    fn batch_ms(&self, name: &MasterName) -> u64 {
+        let replicas = self
+            .core
+            .state
+            .groups
+            .get(name)
+            .map_or(0, |group| group.replicas.len());
+        u64::try_from(replicas / REPLICAS_PER_BATCH_MS).unwrap_or(0)
     }
 
     /// When to be called with [`GroupsInput::Timer`] next.

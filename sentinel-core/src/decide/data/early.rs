@@ -71,7 +71,7 @@ pub(crate) fn crash_delay(view: &GroupView<'_>, reports_since: MonoTime) -> Opti
     if view.replicas().any(|replica| was_silent(view, replica)) {
         return Some(CrashDelay::WasSilent);
     }
-    let last_copy = current_replicas(view).find(|replica| !is_eligible(view, replica));
+    let last_copy = (current_replicas(view).next()).filter(|replica| eligible(view, &[replica]).is_empty());
     Some(
         last_copy
             .cloned()
@@ -102,10 +102,14 @@ fn was_silent(view: &GroupView<'_>, replica: &HostPort) -> bool {
     })
 }
 
-/// Whether an early failover may choose this replica: it is current, and its data would outlive a crash of its own.
-pub(super) fn is_eligible(view: &GroupView<'_>, replica: &HostPort) -> bool {
-    let has_aof = view.snapshot(replica).is_some_and(|snapshot| snapshot.has_aof);
-    is_current(view, replica) && (has_aof || current_replicas(view).any(|other| other != replica))
+/// The replicas that an early failover may choose: they are current, and their data would outlive a crash of their own.
+pub(super) fn eligible<'a>(view: &GroupView<'_>, replicas: &[&'a HostPort]) -> Vec<&'a HostPort> {
+    let two_current = Vec::from_iter(current_replicas(view).take(2));
+    let is_eligible = |replica: &&HostPort| {
+        let has_aof = view.snapshot(replica).is_some_and(|snapshot| snapshot.has_aof);
+        is_current(view, replica) && (has_aof || two_current.iter().any(|other| other != replica))
+    };
+    replicas.iter().copied().filter(is_eligible).collect()
 }
 
 fn current_replicas<'a>(view: &GroupView<'a>) -> impl Iterator<Item = &'a HostPort> {

@@ -16,7 +16,8 @@ const IDLE_MS: u64 = 3_000;
 pub(super) fn write_rate(view: &GroupView<'_>) -> Option<u64> {
     let rate = |server| Some(view.last_snapshot(server)?.memory.mean_rate).filter(|rate| *rate > 0);
     // A replica that has just caught up received faster than clients wrote.
-    rate(&view.group.address).or_else(|| view.replicas().filter_map(rate).min())
+    *(view.write_rate)
+        .get_or_init(|| rate(&view.group.address).or_else(|| view.replicas().filter_map(rate).min()))
 }
 
 /// How far a replica may trail and still count as current: half a second of writes.

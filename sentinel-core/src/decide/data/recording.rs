@@ -42,6 +42,8 @@ pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
             .saturating_sub(record.position.as_ref().map_or(0, |at| at.offset));
         (age_ms >= REFRESH_MS || is_clock_set_back) && grown > (age_ms / 1_000).saturating_mul(IDLE_RATE)
     });
+    let idle = view.replicas().filter(|other| !view.is_streaming(other));
+    let idle = Vec::from_iter(idle.filter_map(|other| view.last_position(other)));
     let in_sync = view
         .group
         .servers()
@@ -52,8 +54,8 @@ pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
         } else {
             ReportedRole::Replica
         };
-        let mut record = record(view, view.snapshot(server)?, role);
-        if let Some(position) = has_overtaken(view, server).filter(|_| server != master) {
+        let mut record = record(view, server, view.snapshot(server)?, role);
+        if let Some(position) = has_overtaken(view, server, &idle).filter(|_| server != master) {
             record.position = Some(position);
             return Some((server.clone(), record));
         }
@@ -64,7 +66,8 @@ pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
     let stopped = view.replicas().filter(|replica| !view.is_streaming(replica));
     let last_records = stopped.filter_map(|replica| {
         let (before, snapshot) = view.record(replica).zip(view.last_snapshot(replica))?;
-        let position = Some(has_overtaken(view, replica).filter(|_| before.run_id == snapshot.run_id)?);
+        let position =
+            Some(has_overtaken(view, replica, &idle).filter(|_| before.run_id == snapshot.run_id)?);
         Some((
             replica.clone(),
             Record {
@@ -112,30 +115,31 @@ pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSn
 }
 
 /// The position of a replica with an AOF, if it has passed one that receives nothing and the log does not show that yet. After a
-/// restart it has no position, and nothing else would tell the two apart.
-fn has_overtaken(view: &GroupView<'_>, replica: &HostPort) -> Option<Position> {
+/// restart it has no position, and nothing else would tell the two apart. `idle` has the positions of those that receive nothing.
+fn has_overtaken(view: &GroupView<'_>, replica: &HostPort, idle: &[Position]) -> Option<Position> {
     let recorded = view
         .record(replica)
         .filter(|record| record.has_finished_aof())?
         .position
         .as_ref()?;
     let own = view.last_position(replica)?;
-    let is_overtaken = |other: Position| {
+    let is_overtaken = |other: &Position| {
         let lead = own.offset.saturating_sub(other.offset);
-        other.id == own.id && lead > lag_limit(view) && view.includes(&other, recorded)
+        lead > lag_limit(view) && other.id == own.id && view.includes(other, recorded)
     };
-    let idle = view.replicas().filter(|other| !view.is_streaming(other));
-    let has_overtaken = idle
-        .filter_map(|other| view.last_position(other))
-        .any(is_overtaken);
-    has_overtaken.then_some(own)
+    idle.iter().any(is_overtaken).then_some(own)
 }
 
 /// The record of the master, or of a replica that is in sync. `role` is its role in the log, which the snapshot may not show yet.
-pub(crate) fn record(view: &GroupView<'_>, snapshot: &ServerSnapshot, role: ReportedRole) -> Record {
+pub(crate) fn record(
+    view: &GroupView<'_>,
+    server: &HostPort,
+    snapshot: &ServerSnapshot,
+    role: ReportedRole,
+) -> Record {
     // Another sentinel may have seen this process save.
     let saved = |record: &Record| record.run_id == snapshot.run_id && record.persists && !record.has_aof;
-    let has_saved = snapshot.memory.has_saved || view.group.lineage.servers.values().any(saved);
+    let has_saved = snapshot.memory.has_saved || view.record(server).is_some_and(saved);
     Record {
         in_sync: true,
         run_id: snapshot.run_id.clone(),

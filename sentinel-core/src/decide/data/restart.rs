@@ -55,6 +55,10 @@ impl Verdict {
 
 /// Judges the master; `None` if it is unreachable, or is the recorded process and there is no reason to replace it.
 pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
+    *view.verdict.get_or_init(|| judge(view))
+}
+
+fn judge(view: &GroupView<'_>) -> Option<Verdict> {
     if let Some(ledger) = &view.group.ledger {
         return super::sync::is_deposed(view, ledger).then_some(Verdict::Stale);
     }

@@ -6,6 +6,7 @@
 //! With `data-grace 0` the filters are those of `sentinelSelectSlave` instead.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use sentinel_proto::HostPort;
 
@@ -16,6 +17,7 @@ use super::restart::{Verdict, before_restart, has_copied_stale_master, has_more_
 use super::unrelated::is_unrelated;
 use super::{GroupView, Loss, early};
 use crate::commit::{Refusal, RefusalReason};
+use crate::model::history::Position;
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole, Start};
 use crate::time::MonoTime;
 
@@ -98,9 +100,9 @@ pub(crate) fn select(view: &GroupView<'_>, criteria: Criteria<'_>) -> Selection 
             reason,
         })
     };
-    let mut reachable = Vec::new();
+    let (mut reachable, successor) = (Vec::new(), successor(view));
     for facts in view.replicas().filter_map(|replica| view.instances.get(replica)) {
-        match check(view, facts, criteria) {
+        match check(view, facts, criteria, successor == Some(&facts.address)) {
             Ok(()) => reachable.push(&facts.address),
             Err(reason) => refuse(&facts.address, reason),
         }
@@ -114,8 +116,11 @@ pub(crate) fn select(view: &GroupView<'_>, criteria: Criteria<'_>) -> Selection 
     let master = &view.group.address;
     let is_urgent = view.is_master(master) && !view.group.options.data_park && !awaited.contains(master);
     let waits = !awaited.is_empty() && !view.is_grace_over() && !is_urgent;
-    let eligible = (candidates.iter().copied()).filter(|x| !criteria.is_early || early::is_eligible(view, x));
-    let chosen = best(view, eligible.collect()).filter(|_| !waits);
+    let eligible = match criteria.is_early {
+        true => early::eligible(view, &candidates),
+        false => candidates.clone(),
+    };
+    let chosen = best(view, eligible).filter(|_| !waits);
     for other in candidates.into_iter().filter(|x| Some(*x) != chosen) {
         refuse(
             other,
@@ -139,11 +144,15 @@ pub(crate) fn select(view: &GroupView<'_>, criteria: Criteria<'_>) -> Selection 
     }
 }
 
-fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) -> Result<(), RefusalReason> {
+fn check(
+    view: &GroupView<'_>,
+    replica: &InstanceFacts,
+    criteria: Criteria<'_>,
+    is_successor: bool,
+) -> Result<(), RefusalReason> {
     use RefusalReason as Reason;
     let refuse_if = |condition: bool, reason: Reason| if condition { Err(reason) } else { Ok(()) };
     let (address, group) = (&replica.address, view.group);
-    let is_successor = successor(view) == Some(address);
     refuse_if(criteria.failed.contains(address), Reason::PromotionFailed)?;
     refuse_if(
         group.downtime(address, view.wall).is_some() && !is_successor,
@@ -248,8 +257,11 @@ fn is_empty_unlike(view: &GroupView<'_>, x: &HostPort, others: &[&HostPort]) -> 
 
 /// Rule 2: the servers that may return with more than any candidate has.
 fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
-    let (master, is_successor) = (&view.group.address, |x: &&HostPort| successor(view) == Some(*x));
-    if view.are_rules_off() || candidates.is_empty() || candidates.iter().any(is_successor) {
+    let (master, has_successor) = (
+        &view.group.address,
+        successor(view).is_some_and(|x| candidates.contains(&x)),
+    );
+    if view.are_rules_off() || candidates.is_empty() || has_successor {
         return Vec::new();
     }
     // A replica that Redis Sentinel refuses, or that has restarted empty, is a last resort: even without persistence, the master
@@ -283,46 +295,10 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
 
 /// Narrows the candidates by the data rules, then ranks the rest as Redis Sentinel does: by priority, offset and run ID.
 pub(crate) fn best<'a>(view: &GroupView<'_>, mut pool: Vec<&'a HostPort>) -> Option<&'a HostPort> {
-    narrow(&mut pool, |x, _| successor(view) == Some(x));
+    let successor = successor(view);
+    narrow(&mut pool, |x| successor == Some(x));
     if !view.are_rules_off() {
-        narrow(&mut pool, |x, _| has_more_than_master(view, x));
-        // Avoid replicas that have copied an unrelated master.
-        narrow(&mut pool, |x, _| {
-            !is_unrelated(view, &view.group.address) || !view.is_streaming(x)
-        });
-        // A replica that fell out of sync must have everything that the in-sync ones have.
-        narrow(&mut pool, |x, all| {
-            let mut in_sync = all.iter().filter(|y| stayed_in_sync(view, y));
-            stayed_in_sync(view, x) || in_sync.all(|y| view.loss(x, y) == Loss::None)
-        });
-        narrow(&mut pool, |x, all| !all.iter().any(|y| trails(view, x, y)));
-        narrow(&mut pool, |x, _| is_manually_promoted(view, x));
-        let defects = |x: &HostPort| {
-            view.last_snapshot(x)
-                .map(|snapshot| snapshot.defects)
-                .unwrap_or_default()
-        };
-        if !view.is_master_serving() {
-            let faults = |x: &HostPort| defects(x).apart_from_keys();
-            narrow(&mut pool, |x, all| all.iter().all(|y| faults(x) <= faults(y)));
-            narrow(&mut pool, |x, all| !all.iter().any(|y| trails_by(view, x, y, 0)));
-        }
-        narrow(&mut pool, |x, all| all.iter().all(|y| defects(x) <= defects(y)));
-        let is_comparable =
-            |x: &&HostPort| stayed_in_sync(view, x) || pool.iter().all(|y| view.loss(x, y) != Loss::Unknown);
-        if !pool.iter().all(is_comparable) {
-            narrow(&mut pool, |x, all| !all.iter().any(|y| trails_aof(view, x, y)));
-            // Without comparable offsets, prefer a process that kept running, then one recorded as in sync, then more keys.
-            let rank = |x: &HostPort| {
-                let was_in_sync = view.record(x).is_some_and(|record| record.in_sync);
-                (
-                    !view.has_restarted(x),
-                    was_in_sync,
-                    view.snapshot(x).and_then(|snapshot| snapshot.keys),
-                )
-            };
-            narrow(&mut pool, |x, all| all.iter().all(|y| rank(x) >= rank(y)));
-        }
+        narrow_by_data(view, &mut pool);
     }
     pool.into_iter().min_by_key(|x| {
         let facts = view.instances.get(x)?;
@@ -340,6 +316,53 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut pool: Vec<&'a HostPort>) -> Opt
     })
 }
 
+fn narrow_by_data(view: &GroupView<'_>, pool: &mut Vec<&HostPort>) {
+    narrow(pool, |x| has_more_than_master(view, x));
+    // Avoid replicas that have copied an unrelated master.
+    if is_unrelated(view, &view.group.address) {
+        narrow(pool, |x| !view.is_streaming(x));
+    }
+    // A replica that fell out of sync must have everything that the in-sync ones have.
+    let in_sync = furthest(view, pool.iter().copied().filter(|y| stayed_in_sync(view, y)));
+    narrow(pool, |x| {
+        stayed_in_sync(view, x) || in_sync.iter().all(|y| view.loss(x, y) == Loss::None)
+    });
+    keep_within(view, pool, lag_limit(view));
+    narrow(pool, |x| is_manually_promoted(view, x));
+    let defects = |x: &HostPort| {
+        view.last_snapshot(x)
+            .map(|snapshot| snapshot.defects)
+            .unwrap_or_default()
+    };
+    if !view.is_master_serving() {
+        keep_least(pool, |x| defects(x).apart_from_keys());
+        keep_within(view, pool, 0);
+    }
+    keep_least(pool, defects);
+    let leaders = furthest(view, pool.iter().copied());
+    let is_comparable =
+        |x: &&HostPort| stayed_in_sync(view, x) || leaders.iter().all(|y| view.loss(x, y) != Loss::Unknown);
+    if pool.iter().all(is_comparable) {
+        return;
+    }
+    let recorded = pool.iter().filter_map(|y| position_in_aof(view, y));
+    let recorded = highest(recorded.map(|at| (&at.id, at.offset, at)));
+    narrow(pool, |x| {
+        let is_ahead = |own: Position| {
+            recorded
+                .iter()
+                .any(|at| view.includes(at, &own) && !view.includes(&own, at))
+        };
+        !view.position(x).is_some_and(is_ahead)
+    });
+    // Without comparable offsets, prefer a process that kept running, then one recorded as in sync, then more keys.
+    keep_least(pool, |x| {
+        let was_in_sync = view.record(x).is_some_and(|record| record.in_sync);
+        let keys = view.snapshot(x).and_then(|snapshot| snapshot.keys);
+        Reverse((!view.has_restarted(x), was_in_sync, keys))
+    });
+}
+
 /// The best candidate with data that a restarted master lost.
 pub(crate) fn better_than_master<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
     best(
@@ -351,11 +374,43 @@ pub(crate) fn better_than_master<'a>(view: &GroupView<'a>) -> Option<&'a HostPor
 }
 
 /// Keeps the candidates that pass a test, unless none does.
-fn narrow(pool: &mut Vec<&HostPort>, passes: impl Fn(&HostPort, &[&HostPort]) -> bool) {
-    let kept: Vec<&HostPort> = pool.iter().copied().filter(|x| passes(x, pool)).collect();
+fn narrow(pool: &mut Vec<&HostPort>, passes: impl Fn(&HostPort) -> bool) {
+    let kept: Vec<&HostPort> = pool.iter().copied().filter(|x| passes(x)).collect();
     if !kept.is_empty() {
         *pool = kept;
     }
+}
+
+fn keep_least<K: Ord>(pool: &mut Vec<&HostPort>, key: impl Fn(&HostPort) -> K) {
+    let least = pool.iter().map(|x| key(x)).min();
+    narrow(pool, |x| Some(key(x)) == least);
+}
+
+/// Keeps the candidates that trail no other by more than `bytes`.
+fn keep_within(view: &GroupView<'_>, pool: &mut Vec<&HostPort>, bytes: u64) {
+    let leaders = furthest(view, pool.iter().copied());
+    narrow(pool, |x| !leaders.iter().any(|y| trails_by(view, x, y, bytes)));
+}
+
+/// Of the servers that differ only in their offset, the one with the highest. Whatever a candidate lacks of another, it lacks of that
+/// one too, so candidates need not be compared in pairs.
+fn furthest<'a>(view: &GroupView<'_>, servers: impl Iterator<Item = &'a HostPort>) -> Vec<&'a HostPort> {
+    highest(servers.map(|server| {
+        let (id, offset) = view.position(server).map(|at| (at.id, at.offset)).unzip();
+        let state = (view.snapshot(server)).map(|snapshot| (snapshot.is_offset_frozen(), snapshot.is_empty));
+        ((id, state), offset.unwrap_or(0), server)
+    }))
+}
+
+/// The item with the highest offset for each key.
+fn highest<K: Ord, T>(items: impl Iterator<Item = (K, u64, T)>) -> Vec<T> {
+    let mut best = BTreeMap::new();
+    for (key, offset, item) in items {
+        if best.get(&key).is_none_or(|(highest, _)| offset > *highest) {
+            best.insert(key, (offset, item));
+        }
+    }
+    best.into_values().map(|(_, item)| item).collect()
 }
 
 /// Whether `x` is more than the lag limit behind `y`.
@@ -380,18 +435,16 @@ fn trails_by(view: &GroupView<'_>, x: &HostPort, y: &HostPort, bytes: u64) -> bo
     lacked.is_some_and(|lacked| !lacked.is_exact || lacked.bytes > bytes)
 }
 
-/// Whether `y` has restarted from its AOF, and was recorded before that with all that `x` has, and more.
-fn trails_aof(view: &GroupView<'_>, x: &HostPort, y: &HostPort) -> bool {
+/// The least that a server has which restarted from its AOF: its position as recorded before that.
+fn position_in_aof<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a Position> {
     let has_loaded = view
-        .snapshot(y)
-        .is_some_and(|own| own.has_aof && view.start(y) != Some(Start::Empty));
-    let record = view
-        .record(y)
-        .filter(|record| record.has_finished_aof() && has_loaded && view.position(y).is_none());
-    let both = record
-        .and_then(|record| record.position.as_ref())
-        .zip(view.position(x));
-    both.is_some_and(|(recorded, own)| view.includes(recorded, &own) && !view.includes(&own, recorded))
+        .snapshot(server)
+        .is_some_and(|own| own.has_aof && view.start(server) != Some(Start::Empty));
+    let record = view.record(server).filter(|record| record.has_finished_aof())?;
+    record
+        .position
+        .as_ref()
+        .filter(|_| has_loaded && view.position(server).is_none())
 }
 
 /// The server to which an operator has handed over, by making the running master its replica.

@@ -37,11 +37,6 @@ pub(super) fn is_copied_id(view: &GroupView<'_>, server: &HostPort, id: &str) ->
 /// up, it is another deployment's new replica. If not, it belongs to the group and has an outdated configuration file.
 pub(super) fn outside_replica<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a ServerSnapshot> {
     let (group, snapshot) = (view.group, view.last_snapshot(server)?);
-    let is_recorded = group
-        .lineage
-        .servers
-        .values()
-        .any(|record| record.run_id == snapshot.run_id);
     let follows_outsider = snapshot
         .follows
         .as_ref()
@@ -58,8 +53,11 @@ pub(super) fn outside_replica<'a>(view: &GroupView<'a>, server: &HostPort) -> Op
         }),
         false => !view.chain.knows(&snapshot.id),
     };
-    let is_new = !is_recorded && is_other_history;
-    (follows_outsider && is_new && *server != group.address).then_some(snapshot)
+    (follows_outsider
+        && is_other_history
+        && *server != group.address
+        && !view.knows_process(server, snapshot))
+    .then_some(snapshot)
 }
 
 /// Whether a server lacks the group's history although a restart cannot explain that: it loaded a snapshot that should have
@@ -74,11 +72,11 @@ pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool 
     let lineage = &view.group.lineage;
     let record = view.record(server);
     let is_first_master = *server == view.group.address && record.is_none();
-    let is_recorded = lineage
-        .servers
-        .values()
-        .any(|record| record.run_id == snapshot.run_id);
-    if is_recorded || is_first_master || view.chain.is_empty() || view.chain.knows(&snapshot.id) {
+    if is_first_master
+        || view.chain.is_empty()
+        || view.chain.knows(&snapshot.id)
+        || view.knows_process(server, snapshot)
+    {
         return false;
     }
     // Snapshots carry a replication ID only while there is a backlog, which a master without replicas drops.

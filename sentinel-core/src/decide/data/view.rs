@@ -10,10 +10,12 @@
 //! `lacks` compares a server with a position, `loss` with another server, and `includes` two positions.
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 
 use sentinel_proto::{EvidenceClass, HostPort, WallTime};
 use smol_str::SmolStr;
 
+use super::restart::Verdict;
 use crate::commit::{Group, Phase, Plan};
 use crate::model::history::{IdChain, Position, Record};
 use crate::model::instance::{InstanceFacts, Instances, MasterEnd, ReportedRole, ServerSnapshot, Start};
@@ -61,6 +63,9 @@ pub struct GroupView<'a> {
     waited_ms: u64,
     pub(super) now: MonoTime,
     pub(super) wall: WallTime,
+    /// These two depend on all servers, and rules ask for them for each one.
+    pub(super) verdict: OnceCell<Option<Verdict>>,
+    pub(super) write_rate: OnceCell<Option<u64>>,
 }
 
 impl<'a> GroupView<'a> {
@@ -87,6 +92,8 @@ impl<'a> GroupView<'a> {
             waited_ms: group.lineage.held_ms,
             now,
             wall,
+            verdict: OnceCell::new(),
+            write_rate: OnceCell::new(),
         }
     }
 
@@ -206,6 +213,15 @@ impl<'a> GroupView<'a> {
 
     pub(super) fn record(&self, server: &HostPort) -> Option<&'a Record> {
         self.group.lineage.servers.get(server)
+    }
+
+    /// Whether the log has this process, under any address.
+    pub(super) fn knows_process(&self, server: &HostPort, snapshot: &ServerSnapshot) -> bool {
+        let mut records = self
+            .record(server)
+            .into_iter()
+            .chain(self.group.lineage.servers.values());
+        records.any(|record| record.run_id == snapshot.run_id)
     }
 
     pub(super) fn replicas(&self) -> impl Iterator<Item = &'a HostPort> + use<'a> {

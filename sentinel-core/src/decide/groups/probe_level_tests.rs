@@ -112,8 +112,12 @@ fn a_restarted_master_is_probed_fast_regardless_of_the_limit() {
         crate::fixture::snapshot("run_id:first\nrole:master", None),
     );
     let view = crate::decide::data::GroupView::new(&group, &nobody, START, sentinel_proto::WallTime(1));
-    let record =
-        crate::decide::data::recording::record(&view, &snapshot, sentinel_proto::info::ReportedRole::Master);
+    let record = crate::decide::data::recording::record(
+        &view,
+        &group.address,
+        &snapshot,
+        sentinel_proto::info::ReportedRole::Master,
+    );
     std::sync::Arc::make_mut(&mut group.lineage)
         .servers
         .insert(group.address.clone(), record);

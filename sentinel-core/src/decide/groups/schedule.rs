@@ -58,6 +58,13 @@ impl Schedule {
         }
     }
 
+    /// Brings a group's next evaluation forward to `at`, unless it is earlier.
+    pub(crate) fn advance(&mut self, name: &MasterName, at: MonoTime, now: MonoTime) {
+        if self.by_name.get(name).is_none_or(|next| at < *next) {
+            self.reschedule(name, Some(at), now);
+        }
+    }
+
     pub(crate) fn forget(&mut self, name: &MasterName) {
         if let Some(at) = self.by_name.remove(name) {
             self.due.remove(&(at, name.clone()));

@@ -333,9 +333,7 @@ impl Instances {
 
     /// Clones the facts first if they are shared.
     pub(crate) fn get_mut(&mut self, address: &HostPort) -> Option<&mut InstanceFacts> {
-        // With so few entries, a linear search is faster than a binary one.
-        let found = self.0.iter_mut().find(|(other, _)| *other == address);
-        found.map(|(_, facts)| Arc::make_mut(facts))
+        self.0.get_mut(address).map(Arc::make_mut)
     }
 
     /// Stores a server's new facts, and returns the previous ones.

@@ -66,7 +66,7 @@ pub(crate) fn conclusion(
         address,
         steps,
         branches: adopt(&view, replica, &snapshot),
-        process: Box::new(record(&view, &snapshot, ReportedRole::Master)),
+        process: Box::new(record(&view, replica, &snapshot, ReportedRole::Master)),
     }
 }
 

@@ -159,6 +159,7 @@ fn a_replica_at_offset_0_has_the_writes_that_came_before_the_backlog() {
     );
     let record = recording::record(
         &world.view(),
+        &at(MASTER),
         world.view().snapshot(&at(MASTER)).unwrap(),
         ReportedRole::Master,
     );
