@@ -83,7 +83,7 @@ impl OdownState {
         self.reached_since = None;
     }
 
-    /// The state in another cluster. ODOWN stands until that cluster's opinions are counted, so that its end is published.
+    /// The state in another cluster. ODOWN stands until that cluster's opinions refute it, so that its end is published.
     pub(crate) fn without_opinions(self) -> Self {
         Self {
             agreeing: 0,

@@ -99,7 +99,16 @@ impl GroupsCore {
                 effects,
             );
         }
-        update_odown(group, observations, monitors.then_some(me), now, wall, effects);
+        let is_present = |node: &NodeId| *node == me || self.connected.contains(node);
+        let present = self.state.monitoring_members(name).filter(is_present);
+        update_odown(
+            group,
+            observations,
+            monitors.then_some(me),
+            present,
+            (now, wall),
+            effects,
+        );
         update_probe_level(
             group,
             observations,
@@ -228,12 +237,13 @@ fn count_opinions(
 }
 
 /// Updates ODOWN. `me` is `None` if this node does not monitor the group; it then relies on its peers and publishes no events.
+/// `present` has the group's sentinels that this node is connected to, and itself.
 fn update_odown(
     group: &Group,
     observations: &mut GroupObservations,
     me: Option<NodeId>,
-    now: MonoTime,
-    wall: WallTime,
+    present: impl Iterator<Item = NodeId>,
+    (now, wall): (MonoTime, WallTime),
     effects: &mut Vec<GroupsEffect>,
 ) {
     let (count, is_early) = count_opinions(group, observations, now, wall);
@@ -253,7 +263,13 @@ fn update_odown(
         .opinions
         .values()
         .any(|(o, _)| o.config_epoch > group.config_epoch);
-    if odown == observations.odown.since().is_some() || !odown && overtaken {
+    // Opinions and reports that are merely late say nothing about the master. No failover is opened until they have arrived.
+    let is_unrefuted = || {
+        let agrees = |node: &NodeId| observations.opinions.get(node).is_none_or(|(o, _)| o.down);
+        let agreeing = u32::try_from(present.filter(agrees).count()).unwrap_or(u32::MAX);
+        me.is_some() && mine && agreeing >= group.options.odown_quorum.max(1)
+    };
+    if odown == observations.odown.since().is_some() || !odown && (overtaken || is_unrefuted()) {
         return;
     }
     let master = InstanceRef::master(&group.name, &group.address);

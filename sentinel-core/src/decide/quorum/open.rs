@@ -69,6 +69,13 @@ pub(crate) fn consider(
     if !leads || tilt || observations.proposing.busy_until(now).is_some() {
         return;
     }
+    let Some(odown_since) = observations
+        .odown
+        .reached_since()
+        .map(|since| since.max(odown_since))
+    else {
+        return set_delay(observations, Some(Delay::Reports), name, effects);
+    };
     let sentinels = Sentinels {
         state: &core.state,
         me: core.me,

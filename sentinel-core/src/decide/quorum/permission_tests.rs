@@ -269,13 +269,11 @@ fn changing_cluster_keeps_facts_and_drops_opinions() {
             (3, 99)
         );
         assert_eq!(observations.opinions.keys().copied().collect::<Vec<_>>(), [me]);
-        let ended: Vec<String> = world.events();
-        let expected = if same {
-            vec!["-odown master m 127.0.0.1 6379".to_owned()]
-        } else {
-            vec![]
-        };
-        assert_eq!(ended, expected);
+        assert_eq!(
+            world.events(),
+            Vec::<String>::new(),
+            "the master has not recovered"
+        );
         // The members of the new cluster can reach ODOWN again, and open a failover.
         world.input(GroupsInput::Raft {
             raft_leader: Some(me),

@@ -130,6 +130,56 @@ impl World {
     }
 }
 
+/// ODOWN on a sentinel that cannot open a failover yet, followed by four seconds without opinions.
+fn with_expired_opinions() -> World {
+    let mut world = World::new();
+    world.input(GroupsInput::Raft {
+        raft_leader: Some(NodeId(2)),
+        has_majority: true,
+    });
+    world.see_master_down();
+    world.hear(2, |_| {});
+    assert!(world.events().iter().any(|event| event.starts_with("+odown")));
+    world.effects.clear();
+    (0..40).for_each(|_| world.pass(100));
+    world
+}
+
+#[test]
+fn late_opinions_do_not_announce_a_recovery_or_allow_a_failover() {
+    let mut world = with_expired_opinions();
+    world.input(GroupsInput::Raft {
+        raft_leader: Some(NodeId(1)),
+        has_majority: true,
+    });
+    for port in [6380, 6381] {
+        world.see(port, |_| {});
+    }
+    assert_eq!(world.events(), Vec::<String>::new());
+    assert_eq!(world.proposals().len(), 0);
+    world.hear(3, |_| {});
+    assert_eq!(world.proposals().len(), 1);
+}
+
+#[test]
+fn odown_ends_when_the_master_answers_or_too_few_sentinels_can_agree() {
+    let endings: [fn(&mut World); 3] = [
+        |world| world.see(6379, |_| {}),
+        |world| world.input(GroupsInput::Peers(BTreeSet::new())),
+        |world| {
+            [2, 3]
+                .into_iter()
+                .for_each(|node| world.hear(node, |o| o.down = false))
+        },
+    ];
+    for end in endings {
+        let mut world = with_expired_opinions();
+        world.effects.clear();
+        end(&mut world);
+        assert!(world.events().iter().any(|event| event.starts_with("-odown")));
+    }
+}
+
 #[test]
 fn a_raft_leader_that_notices_last_raises_its_probe_level_to_agreed() {
     let mut world = World::new();
@@ -610,6 +660,7 @@ fn a_switch_that_others_saw_first_does_not_end_odown_before_it_is_applied_here()
     let ended = |world: &World| world.events().iter().any(|event| event.starts_with("-odown"));
     world.hear(2, |o| (o.config_epoch, o.address, o.down) = (1, at(6380), false));
     assert!(!ended(&world), "{:?}", world.events());
+    world.hear(3, |o| o.down = false);
     world.hear(2, |o| o.down = false);
     assert!(
         ended(&world),
