@@ -6,8 +6,8 @@ FROM ${BUILDER} AS build
 ARG SENTINEL_COMMIT
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --package sentinel-node \
-    && install -s target/release/sentinel-node /usr/local/bin/
+RUN cargo build --profile shipped --locked --package sentinel-node \
+    && install -s target/shipped/sentinel-node /usr/local/bin/
 
 # The user ID, working directory, command names and redis-cli match the redis image, so this one can replace it.
 FROM ${BASE}

@@ -14,6 +14,9 @@ export PATH := $(PATH):$(CURDIR)/target/servers/unpacked/bin
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 # One cargo command for the node and its driver, so that their dependencies are compiled once.
 BUILD = $(CARGO) build -p sentinel-node -p integration --bin sentinel-node
+BUILD_SHIPPED = $(CARGO) build --profile shipped --locked -p sentinel-node
+# The benchmarks measure the binary of the package.
+bench bench-proxy bench-scale bench-surface: export SENTINEL_PROGRAM ?= $(TARGET)/shipped/sentinel-node
 # The benchmarks compare with Redis 8's Sentinel, or with the system's where that cannot be installed. They print its version.
 WITH_REDIS_8 = tools/install-servers; PATH="$(CURDIR)/target/servers/redis-8/bin:$$PATH"
 SCRIPTS = .ci/run $(filter-out tools/debian,$(wildcard tools/*)) tools/debian/p* deploy/container/* $(filter-out %.py,$(wildcard integration/install/*))
@@ -22,7 +25,7 @@ SCRIPTS = .ci/run $(filter-out tools/debian,$(wildcard tools/*)) tools/debian/p*
 .PHONY: help demo cluster dist deps \
 	test test-all test-rest test-deps check fix reference \
 	parity chaos sim sim-long fuzz soak proxy-test servers-test crash-test console-test \
-	bench bench-proxy bench-scale bench-latency \
+	bench bench-proxy bench-scale bench-surface bench-latency \
 	release-check upgrade-test dist-test container-test rotation-test msrv-check audit
 
 ##@ Try it and install it
@@ -40,7 +43,7 @@ cluster: deps ## The same deployment, left running until Ctrl-C
 
 dist: ## Build a tarball and a Debian package in target/dist
 	@tools/install-deps.sh build
-	$(CARGO) build --release --locked -p sentinel-node
+	$(BUILD_SHIPPED)
 	@tools/dist
 
 deps: ## Install redis-server, and a linker, from the system's packages if they are missing
@@ -153,18 +156,27 @@ console-test: deps ## The console in headless Chromium, with screenshots in targ
 
 bench: deps ## Outages, failover time, queries and idle CPU beside Redis Sentinel (RUNS=10 BEFORE=another/sentinel-node)
 	@tools/install-deps.sh bench network python
-	$(BUILD) --release --bin bench
+	$(BUILD_SHIPPED)
+	$(CARGO) build --release -p integration --bin bench
 	@$(WITH_REDIS_8) $(TARGET)/release/bench --runs $(RUNS) $(if $(BEFORE),--before $(BEFORE)) $(UNDER) $(ARGS)
 
 bench-proxy: deps ## The proxy beside HAProxy, and the cost of durability sync (BEFORE=another/sentinel-node)
 	@tools/install-deps.sh bench tools
-	$(BUILD) --release --bin bench-proxy
+	$(BUILD_SHIPPED)
+	$(CARGO) build --release -p integration --bin bench-proxy
 	@$(TARGET)/release/bench-proxy $(if $(BEFORE),--before $(BEFORE)) $(ARGS)
 
 bench-scale: deps ## Hundreds of masters beside Redis Sentinel (MASTERS=10,100 ONLY=ours ARGS="--down-after 6000")
 	@tools/install-deps.sh bench
-	$(BUILD) --release --bin bench-scale
+	$(BUILD_SHIPPED)
+	$(CARGO) build --release -p integration --bin bench-scale
 	@$(WITH_REDIS_8) $(TARGET)/release/bench-scale --masters $(MASTERS) $(if $(ONLY),--only $(ONLY)) $(ARGS)
+
+bench-surface: deps ## Every command, route and subcommand at a small size and at the limits (ARGS="replicas=2,37 proxy")
+	@tools/install-deps.sh bench tools
+	$(BUILD_SHIPPED)
+	$(CARGO) build --release -p integration --bin bench-surface
+	@$(WITH_REDIS_8) $(TARGET)/release/bench-surface $(ARGS)
 
 bench-latency: deps ## Reaction times in the scenarios of the tests, beside redis-sentinel and the budgets
 	@tools/install-deps.sh bench

@@ -32,6 +32,9 @@ pub(crate) const EXPLANATION: Duration = Duration::from_secs(1);
 /// The whole header of an HTTP request, and the idle time before the next request.
 pub(crate) const HTTP_HEADER: Duration = Duration::from_secs(10);
 
+/// The age of a connection to the admin port, across all its requests. It cuts off slow readers and writers, and bounds `apply`.
+pub(crate) const HTTP_CONNECTION: Duration = Duration::from_secs(60);
+
 /// How long a command to a server waits for a silent majority to confirm it. The command is then decided again.
 pub(crate) const MAJORITY_CHECK: Duration = Duration::from_millis(500);
 

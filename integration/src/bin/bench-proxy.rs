@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
+use integration::bench::haproxy;
 use integration::bench::queries::requests_per_second;
 use integration::bench::stats::percentile;
-use integration::harness::process::find_program;
 use integration::harness::proxy::Proxy;
 use integration::harness::resp::{Client, Value};
 use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::wait::wait_for;
 use integration::harness::writer::Writer;
-use integration::harness::{Cluster, ClusterOptions, Daemon, http, ports::Port};
+use integration::harness::{Cluster, ClusterOptions, http};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -172,27 +172,6 @@ impl Group {
     }
 }
 
-fn haproxy(cluster: &Cluster) -> Result<Daemon> {
-    let (program, port) = (
-        find_program("haproxy").context("haproxy is not installed")?,
-        Port::reserve()?,
-    );
-    let mut daemon = Daemon::prepare("haproxy", cluster.base(), &program, ("127.0.0.1", port.number()))?
-        .with_ports(port)?;
-    daemon.write(&format!(
-        "global\nmaxconn 1000\nlisten redis\nmode tcp\nbind 127.0.0.1:{}\ntimeout connect 60s\ntimeout client 60s\n\
-         timeout server 60s\nserver master 127.0.0.1:{}\n",
-        daemon.port(),
-        cluster.master_port()?
-    ))?;
-    daemon.launch_command(
-        &program,
-        &["-db", "-f", &daemon.file().display().to_string()].map(str::to_owned),
-    )?;
-    wait_for("HAProxy answers", TIMEOUT, || daemon.command(&["PING"]))?;
-    Ok(daemon)
-}
-
 /// The median `SET`s per second for each port. An uncounted first run sizes the samples.
 fn throughput(ports: [u16; 4], connections: u32, pipeline: u32, rounds: u16) -> Result<[f64; 4]> {
     let batch = connections * pipeline;
@@ -258,7 +237,7 @@ fn main() -> Result<ExitCode> {
     }
     let program = match args.node {
         Some(node) => Program::Ours(std::path::absolute(node)?),
-        None => Program::built_here()?,
+        None => Program::Ours(Program::ours()?),
     };
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(
@@ -284,7 +263,7 @@ fn main() -> Result<ExitCode> {
 }
 
 fn report_throughput([plain, sync]: &mut [Group; 2], rounds: u16, verdicts: &mut Verdicts) -> Result<()> {
-    let haproxy = haproxy(&plain.cluster)?;
+    let haproxy = haproxy::start(&plain.cluster)?;
     let ports = [
         plain.wait_healthy()?,
         haproxy.port(),

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use integration::bench::budgets::Budgets;
-use integration::bench::scale::{Figures, Plan, measure, serve};
+use integration::bench::scale::{Figures, Plan, measure, serve_if_asked};
 use integration::bench::stats::percentile;
 use integration::harness::sentinel::Program;
 
@@ -48,23 +48,14 @@ fn main() -> ExitCode {
 
 /// Returns whether every run succeeded and every budget was met.
 fn run() -> Result<bool> {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    if let [command, numbers @ ..] = words.as_slice() {
-        // The benchmark starts itself with this subcommand to host the simulated servers.
-        if command == "serve" {
-            let numbers = numbers.iter().map(|word| word.parse::<usize>());
-            let numbers = numbers.collect::<Result<Vec<_>, _>>().context("serve")?;
-            let [net, first, groups] = numbers.as_slice() else {
-                bail!("serve NET FIRST GROUPS");
-            };
-            return serve(u8::try_from(*net).context("net")?, *first, *groups).map(|()| true);
-        }
+    if serve_if_asked()? {
+        return Ok(true);
     }
-    let arguments = arguments(words)?;
+    let arguments = arguments(std::env::args().skip(1).collect())?;
     let mut sides = Vec::new();
     let wanted = |name: &str| arguments.only.as_deref().is_none_or(|only| only == name);
     if wanted("ours") {
-        sides.push((OURS, Program::built_here()?));
+        sides.push((OURS, Program::Ours(Program::ours()?)));
     }
     if wanted("stock") {
         sides.push(("redis-sentinel", Program::Stock));

@@ -120,7 +120,7 @@ fn run() -> Result<bool> {
     let mut sides: Vec<(&str, Program, u64)> = Vec::new();
     let wanted = |name: &str| arguments.only.as_deref().is_none_or(|only| only == name);
     if wanted("ours") {
-        let ours = Program::built_here()?;
+        let ours = Program::Ours(Program::ours()?);
         sides.push((OURS, ours.clone(), 0));
         sides.push(("sentinel-node, crash-down-after 100", ours, 100));
     }
@@ -179,7 +179,7 @@ fn measure_outages(arguments: &Arguments) -> Result<Vec<outage::Row>> {
         println!("SKIPPED for lack of root or nftables: the outages ({why:#})");
         return Ok(Vec::new());
     }
-    outage::measure(&Program::built_here()?, arguments.outage_runs)
+    outage::measure(&Program::Ours(Program::ours()?), arguments.outage_runs)
 }
 
 /// The implementations take turns, so that background load affects them equally.

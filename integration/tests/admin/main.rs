@@ -17,6 +17,7 @@ mod drain;
 mod limits;
 mod load_balancer;
 mod manual;
+mod many_masters;
 mod pause;
 mod printed;
 mod procedures;

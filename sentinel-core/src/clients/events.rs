@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 use crate::commit::Suspension;
 use crate::commit::{Change, Group, Member, Phase, PlanOutcome, State};
-use crate::observe::delegation::{is_counted, monitoring_differs, monitors_here};
+use crate::observe::delegation::{changed_groups, is_counted, monitoring_changes, monitors_here};
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId};
 
@@ -71,7 +71,7 @@ pub fn of_entry(changes: &[Change], before: NodeState<'_>, after: NodeState<'_>)
         .iter()
         .flat_map(|change| of_change(change, before.state, after.state, after.me))
         .collect();
-    if monitoring_differs(before.state, after.state) {
+    if monitoring_changes(before.state, after.state).is_none_or(|names| !names.is_empty()) {
         events.extend(monitoring_changed(before, after));
     }
     events
@@ -211,18 +211,17 @@ fn of_plan(change: &Change, before: &State, view: NodeState<'_>) -> Vec<Event> {
 /// Events for the net difference between two states that are not one entry apart. Intermediate steps are not reported.
 #[must_use]
 pub fn between_states(before: NodeState<'_>, after: NodeState<'_>) -> Vec<Event> {
-    let all = before.me != after.me || monitoring_differs(before.state, after.state);
-    let changed: Vec<&Arc<Group>> = match all {
-        true => after.state.groups.values().collect(),
-        false => after.state.groups_changed_since(before.state).collect(),
+    let changed: Vec<&Arc<Group>> = match before.me == after.me {
+        true => changed_groups(before.state, after.state),
+        false => after.state.groups.values().collect(),
     };
     let is_new = |group: &&&Arc<Group>| !before.state.groups.contains_key(&group.name);
     let new = changed.iter().filter(is_new).count();
     let some_are_gone = before.state.groups.len().saturating_add(new) > after.state.groups.len();
     // Avoid scanning what may be hundreds of groups, because most entries produce no event.
-    let mut events = match all || some_are_gone {
-        true => no_longer_monitored(before, after),
-        false => Vec::new(),
+    let mut events = match some_are_gone {
+        true => no_longer_monitored(before.state.groups.values(), before, after),
+        false => no_longer_monitored(as_in(before.state, &changed), before, after),
     };
     for group in changed {
         let name = &group.name;
@@ -242,22 +241,27 @@ pub fn between_states(before: NodeState<'_>, after: NodeState<'_>) -> Vec<Event>
 
 /// Events for the masters that exist in both states, and that this node has started or stopped monitoring.
 fn monitoring_changed(before: NodeState<'_>, after: NodeState<'_>) -> Vec<Event> {
-    let both = |name: &MasterName| before.state.groups.contains_key(name);
-    let mut events = no_longer_monitored(before, after);
-    events.retain(|event| {
-        let master = event.master.as_ref();
-        master.is_some_and(|name| after.state.groups.contains_key(name))
-    });
-    for (name, group) in after.state.groups.iter() {
-        if both(name) && !before.monitors(name) && after.monitors(name) {
+    let changed = changed_groups(before.state, after.state);
+    let mut events = no_longer_monitored(as_in(before.state, &changed), before, after);
+    for group in changed {
+        let name = &group.name;
+        if before.state.groups.contains_key(name) && !before.monitors(name) && after.monitors(name) {
             events.extend(with_replicas(group, after));
         }
     }
     events
 }
 
-fn no_longer_monitored(before: NodeState<'_>, after: NodeState<'_>) -> Vec<Event> {
-    let groups = before.state.groups.values();
+/// The versions of these groups in another state.
+fn as_in<'a>(state: &'a State, groups: &[&Arc<Group>]) -> impl Iterator<Item = &'a Arc<Group>> {
+    groups.iter().filter_map(|group| state.groups.get(&group.name))
+}
+
+fn no_longer_monitored<'a>(
+    groups: impl Iterator<Item = &'a Arc<Group>>,
+    before: NodeState<'_>,
+    after: NodeState<'_>,
+) -> Vec<Event> {
     groups
         .filter(|group| before.monitors(&group.name) && !after.monitors(&group.name))
         .map(|group| Event::about(EventName::MonitorEnd, &master_of(group)))

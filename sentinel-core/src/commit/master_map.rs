@@ -252,6 +252,11 @@ impl MasterSet {
         let unshared = self.0.unshared(&other.0);
         unshared.filter_map(|(name, (), theirs)| theirs.is_none().then_some(name))
     }
+
+    /// Iterates over the names that only one of the two sets has.
+    pub fn symmetric_difference<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a MasterName> {
+        self.difference(other).chain(other.difference(self))
+    }
 }
 
 impl FromIterator<MasterName> for MasterSet {

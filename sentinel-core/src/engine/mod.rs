@@ -165,7 +165,9 @@ impl Engine {
         if now >= self.core.refresh.due {
             self.core.unreachable.count(&self.core.groups);
             self.core.refresh(now, &mut changed, effects);
-            self.core.position_batch.send(effects);
+            self.core
+                .position_batch
+                .send(self.core.groups.len(), now, effects);
         }
         if !changed.is_empty() {
             effects.push(GroupsEffect::Broadcast(changed));
@@ -265,7 +267,7 @@ impl Engine {
             GroupsInput::Copied(name, number, progress) => self.take_copied(name, number, progress),
             GroupsInput::Arm(crashes) => {
                 self.core.armed_crashes = crashes;
-                Touched::All
+                Touched::None
             }
             GroupsInput::Times(times) => {
                 self.core.times = times;

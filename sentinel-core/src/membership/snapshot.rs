@@ -10,7 +10,7 @@ use super::HELLO_TTL_MS;
 use super::knowledge::Knowledge;
 use super::output::Reasons;
 use super::reasons::Reason;
-use crate::commit::{State, Suspension};
+use crate::commit::{Membership, State, Suspension};
 use crate::observe::infrastructure::Measured;
 use crate::time::MonoTime;
 
@@ -57,6 +57,8 @@ pub struct MemberSnapshot {
     pub leads: bool,
     /// The masters that it monitors.
     pub monitors: Arc<BTreeSet<MasterName>>,
+    /// How many of them this node monitors too.
+    pub shared_masters: usize,
     /// It is connected, or this node itself, and its disk works.
     pub healthy: bool,
     /// Milliseconds since it was last heard, if it was since this node started.
@@ -93,8 +95,10 @@ pub struct ClusterSnapshot {
     pub cluster_id: u64,
     /// The members, then the expected and the unjoined sentinels.
     pub members: Vec<MemberSnapshot>,
-    /// The masters.
+    /// The masters, sorted by name.
     pub masters: Vec<MasterSnapshot>,
+    /// The committed membership that `masters` shows.
+    pub membership: Arc<Membership>,
     /// How many more voters may fail.
     pub failures_tolerated: u64,
     /// This member reaches neither a majority nor a Raft leader that has one.
@@ -110,6 +114,13 @@ pub struct ClusterSnapshot {
 }
 
 impl ClusterSnapshot {
+    /// Looks up a master.
+    #[must_use]
+    pub fn master(&self, name: &MasterName) -> Option<&MasterSnapshot> {
+        let found = self.masters.binary_search_by(|master| master.name.cmp(name));
+        self.masters.get(found.ok()?)
+    }
+
     /// Whether stalled disks leave too few voters to commit. Heartbeats do not show that.
     #[must_use]
     pub fn is_stalled(&self) -> bool {
@@ -127,7 +138,8 @@ impl ClusterSnapshot {
             row.enabled == membership.enabled.contains(&row.name)
                 && row.suspended_for == membership.suspended.get(&row.name).copied()
         };
-        if self.cluster_id != membership.cluster_id || self.masters.iter().all(agrees) {
+        let is_current = Arc::ptr_eq(&self.membership, membership) || self.masters.iter().all(agrees);
+        if is_current || self.cluster_id != membership.cluster_id {
             return None;
         }
         let mut current = self.clone();
@@ -158,6 +170,10 @@ pub(super) fn cluster(
             .filter_map(|node| member(known, node, monitored_by(known, node), now))
             .collect(),
     };
+    let own = known.monitored();
+    for member in &mut members {
+        member.shared_masters = member.monitors.intersection(&own).count();
+    }
     members.extend(expected(known));
     members.extend(known.unjoined_peers(now).map(|(_, peer)| MemberSnapshot {
         myid: Some(peer.statement.myid.clone()),
@@ -175,6 +191,7 @@ pub(super) fn cluster(
         cluster_id: raft.cluster_id,
         members,
         masters: masters(known, reasons, reason.as_deref(), is_leaderless),
+        membership: Arc::clone(&raft.state.membership),
         has_lost_majority,
         failures_tolerated: known.failures_tolerated(&BTreeSet::new()),
         is_forming: known
@@ -192,7 +209,10 @@ pub(super) fn refreshed(known: &Knowledge, before: &ClusterSnapshot, now: MonoTi
         let new = old
             .node
             .and_then(|node| member(known, node, Arc::clone(&old.monitors), now));
-        new.unwrap_or_else(|| old.clone())
+        MemberSnapshot {
+            shared_masters: old.shared_masters,
+            ..new.unwrap_or_else(|| old.clone())
+        }
     };
     ClusterSnapshot {
         members: before.members.iter().map(refresh).collect(),
@@ -251,6 +271,7 @@ fn address_only(address: &HostPort, role: Role) -> MemberSnapshot {
         is_self: false,
         leads: false,
         monitors: Arc::default(),
+        shared_masters: 0,
         healthy: false,
         last_contact_ms: None,
         last_index: None,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::{MasterName, NodeId};
 
-use crate::commit::{Membership, State};
+use crate::commit::{Group, Membership, State};
 use crate::observe::odown::Opinions;
 
 /// Whether `me` counts the opinion of `node`, which must be a member that monitors the master. Before joining, only `me` counts.
@@ -29,25 +29,33 @@ pub fn monitors_here(state: &State, me: NodeId, master: &MasterName) -> bool {
     state.groups.contains_key(master) && is_counted(state, me, me, master)
 }
 
-/// Whether two states may differ in which sentinels monitor which masters.
+/// The masters that other sentinels may monitor in one state than in the other; `None` means all.
 #[must_use]
-pub fn monitoring_differs(one: &State, other: &State) -> bool {
+pub fn monitoring_changes(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
     let key = |m: &Membership| (m.cluster_id, m.dissolved);
     let (of_one, of_other) = (&one.membership, &other.membership);
-    let same = Arc::ptr_eq(of_one, of_other)
-        || key(of_one) == key(of_other) && of_one.monitored_by_all == of_other.monitored_by_all;
-    !same || one.members != other.members
+    let same = key(of_one) == key(of_other) && one.members == other.members;
+    let differing = (of_one.monitored_by_all).symmetric_difference(&of_other.monitored_by_all);
+    same.then(|| differing.cloned().collect())
 }
 
-/// The masters affected by the membership differences between two states; `None` means all. At startup, failover is enabled for
-/// one master at a time, and each such change affects only that master.
+/// The groups of `after` that differ from `before`, or that other sentinels monitor now.
+#[must_use]
+pub fn changed_groups<'a>(before: &State, after: &'a State) -> Vec<&'a Arc<Group>> {
+    let Some(mut names) = monitoring_changes(before, after) else {
+        return after.groups.values().collect();
+    };
+    names.extend(after.groups_changed_since(before).map(|group| group.name.clone()));
+    names.iter().filter_map(|name| after.groups.get(name)).collect()
+}
+
+/// The masters affected by the membership differences between two states; `None` means all. Adding, enabling or pausing a master
+/// affects only that master.
 #[must_use]
 pub fn affected_masters(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
-    if monitoring_differs(one, other) {
-        return None;
-    }
+    let mut names = monitoring_changes(one, other)?;
     if Arc::ptr_eq(&one.membership, &other.membership) {
-        return Some(BTreeSet::new());
+        return Some(names);
     }
     // Destructured in full, so that a new field cannot be overlooked.
     let Membership {
@@ -62,15 +70,16 @@ pub fn affected_masters(one: &State, other: &State) -> Option<BTreeSet<MasterNam
         voter_history,
     } = &*one.membership;
     let of = &other.membership;
-    let same = (expected, suspended, predecessors) == (&of.expected, &of.suspended, &of.predecessors)
+    names.extend(enabled.symmetric_difference(&of.enabled).cloned());
+    let ever_suspended = suspended.keys().chain(of.suspended.keys());
+    names.extend(
+        ever_suspended
+            .filter(|name| suspended.get(*name) != of.suspended.get(*name))
+            .cloned(),
+    );
+    let same = (expected, predecessors) == (&of.expected, &of.predecessors)
         && (banned_keys, voter_history) == (&of.banned_keys, &of.voter_history);
-    same.then(|| {
-        enabled
-            .difference(&of.enabled)
-            .chain(of.enabled.difference(enabled))
-            .cloned()
-            .collect()
-    })
+    same.then_some(names)
 }
 
 /// The sentinel that repairs a group between failovers: the Raft leader, or else the first monitoring one that `me` can reach.
@@ -165,14 +174,14 @@ mod tests {
     }
 
     #[test]
-    fn enabling_failover_affects_one_master_and_changing_members_affects_all() {
+    fn adding_enabling_or_pausing_affects_one_master_and_changing_members_affects_all() {
         let state = three_nodes(options());
         let changed = |change: fn(&mut State)| {
             let mut other = state.clone();
             change(&mut other);
             (
                 affected_masters(&state, &other),
-                monitoring_differs(&state, &other),
+                monitoring_changes(&state, &other).is_none(),
             )
         };
         assert_eq!(changed(|_| {}), (Some(BTreeSet::new()), false));
@@ -183,6 +192,13 @@ mod tests {
             }
         });
         assert_eq!(enabled, (Some(BTreeSet::from([name()])), false));
+        let paused = changed(|s| {
+            (Arc::make_mut(&mut s.membership).suspended).insert(name(), crate::commit::Suspension::Paused);
+        });
+        let added = changed(|s| {
+            Arc::make_mut(&mut s.membership).monitored_by_all.insert(name());
+        });
+        assert_eq!((&paused, &added), (&enabled, &enabled));
         let voters = changed(|s| Arc::make_mut(&mut s.membership).voter_history.clear());
         let cluster_id = changed(|s| Arc::make_mut(&mut s.membership).cluster_id = 99);
         let members = changed(|s| s.members.clear());

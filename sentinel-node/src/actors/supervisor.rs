@@ -16,7 +16,7 @@ use arc_swap::ArcSwap;
 use futures::FutureExt;
 use sentinel_core::commit::{Group, Plan, State};
 use sentinel_core::decide::groups::GroupsInput;
-use sentinel_core::observe::delegation::{monitoring_differs, monitors_here};
+use sentinel_core::observe::delegation::{changed_groups, monitors_here};
 use sentinel_core::observe::monitor::{
     Assignment, Conditions, MonitorCore, MonitorInput, ProbeLevel, probe_pause_ms,
 };
@@ -125,11 +125,7 @@ impl Supervisor {
         if before.membership.cluster_id != state.membership.cluster_id {
             self.adopt_incarnations(&state);
         }
-        // A change in which sentinels monitor which masters can affect any group.
-        let changed: Vec<Arc<Group>> = match monitoring_differs(&before, &state) {
-            true => state.groups.values().cloned().collect(),
-            false => state.groups_changed_since(&before).cloned().collect(),
-        };
+        let changed = changed_groups(&before, &state);
         let edited = self.parts.view.edited_addresses.load();
         self.unmonitored_links.retain(|name, _| edited.contains_key(name));
         let mut any_started = false;
@@ -139,8 +135,7 @@ impl Supervisor {
         }
         let (was, is) = (&before.membership.enabled, &state.membership.enabled);
         for group in is
-            .difference(was)
-            .chain(was.difference(is))
+            .symmetric_difference(was)
             .filter_map(|name| state.groups.get(name))
         {
             any_started |= self.reconcile(group);

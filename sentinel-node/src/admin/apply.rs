@@ -2,16 +2,19 @@
 //! [`crate::config::declared`] computes the differences.
 
 use axum::Extension;
-use axum::extract::rejection::{BytesRejection, QueryRejection};
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Json, Response};
+use axum::response::Json;
+use futures::future::{join_all, try_join_all};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use sentinel_core::commit::options::ValueKind;
 use sentinel_core::commit::{Attribution, Command};
 
 use crate::changes::control::Write;
 use crate::config::declared::{Difference, MasterChange, differences, remarks};
-use crate::config::{MasterConfig, NoIncludes, Role, parse};
+use crate::config::{MAX_FILE_BYTES, MasterConfig, NoIncludes, Role, parse};
 
 use super::failover::bad_query;
 use super::failure::Failure;
@@ -20,6 +23,12 @@ use super::routes::{Admin, to_failure};
 
 /// Stands in for the file name in parse errors.
 const SOURCE_NAME: &str = "the request";
+/// How many masters' new logins are tried at a time. Each takes a connection to each server.
+const LOGINS_AT_ONCE: usize = 32;
+/// How many masters' changes share a round trip to the majority, and a write to its disks.
+const COMMITS_AT_ONCE: usize = 128;
+/// The most masters that an error names.
+const MAX_LISTED: usize = 10;
 
 /// Unknown parameters are rejected, so that a misspelt `dry_run` changes nothing.
 #[derive(serde::Deserialize, utoipa::IntoParams)]
@@ -47,66 +56,84 @@ pub(super) async fn apply(
     query: Result<Query<ApplyQuery>, QueryRejection>,
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,
-    text: Result<bytes::Bytes, BytesRejection>,
-) -> Response {
-    let parsed = admin.access.may_change(&headers, Role::Admin).and_then(|()| {
-        let Query(query) = query.map_err(|rejected| bad_query(&rejected))?;
-        let text = text.map_err(|rejected| bad_request(rejected.body_text()))?;
-        let text = crate::config::decode(&text).map_err(bad_request)?;
-        Ok((parse_masters(&admin, &text)?, query))
-    });
-    let (declared, ApplyQuery { dry_run, force }) = match parsed {
-        Ok(parsed) => parsed,
-        Err(failure) => return failure.into_response(),
-    };
+    body: Body,
+) -> Result<Json<Applied>, Failure> {
+    // Nobody without the role can make this process store a body.
+    admin.access.may_change(&headers, Role::Admin)?;
+    let Query(ApplyQuery { dry_run, force }) = query.map_err(|rejected| bad_query(&rejected))?;
+    let text = Limited::new(body, MAX_FILE_BYTES).collect().await;
+    let text = text.map_err(|error| match error.is::<LengthLimitError>() {
+        true => too_large(),
+        false => bad_request(error.to_string()),
+    })?;
+    let declared = parse_masters(
+        &admin,
+        &crate::config::decode(&text.to_bytes()).map_err(bad_request)?,
+    )?;
     let state = admin.context.view.state.load_full();
     let found = differences(&declared, &state);
-    let checks = found.iter().filter_map(|difference| match &difference.wanted {
-        MasterChange::Set(changes) => Some(super::logins::check(&admin, &difference.master, changes, force)),
-        MasterChange::Monitor(..) => None,
-    });
-    for check in checks.collect::<Vec<_>>() {
-        if let Err(failure) = check.await {
-            return failure.into_response();
-        }
+    for batch in found.chunks(LOGINS_AT_ONCE) {
+        let checks = batch.iter().filter_map(|difference| match &difference.wanted {
+            MasterChange::Set(changes) => {
+                Some(super::logins::check(&admin, &difference.master, changes, force))
+            }
+            MasterChange::Monitor(..) => None,
+        });
+        try_join_all(checks).await?;
     }
     if !dry_run {
-        for (at, difference) in found.iter().enumerate() {
-            let (operations, master) = (&admin.context.operations, difference.master.clone());
-            let done = match difference.wanted.clone() {
-                MasterChange::Monitor(address, options) => {
-                    operations
-                        .change(by.clone(), Write::Monitor(master, address, Box::new(options)))
-                        .await
-                }
-                MasterChange::Set(changes) => {
-                    operations
-                        .change(by.clone(), Command::SetOptions { master, changes })
-                        .await
-                }
-            };
-            if let Err(error) = done {
-                let done: Vec<&str> = found.iter().take(at).map(|done| done.master.as_str()).collect();
-                let mut failure = to_failure(&error);
-                failure.1.error = format!(
-                    "{}: {error} (changed before that: {})",
-                    difference.master,
-                    if done.is_empty() {
-                        "nothing".to_owned()
-                    } else {
-                        done.join(", ")
-                    }
-                );
-                return failure.into_response();
-            }
-        }
+        commit(&admin, &by, &found).await?;
     }
-    Json(Applied {
+    Ok(Json(Applied {
         applied: !dry_run,
         masters: found.into_iter().map(to_declared).collect(),
         remarks: remarks(&declared, &state),
-    })
-    .into_response()
+    }))
+}
+
+/// Commits the differences in batches, and stops after the first batch with a failure.
+async fn commit(admin: &Admin, by: &Attribution, found: &[Difference]) -> Result<(), Failure> {
+    let mut done: Vec<&str> = Vec::new();
+    for batch in found.chunks(COMMITS_AT_ONCE) {
+        let results = join_all(batch.iter().map(|difference| {
+            let master = difference.master.clone();
+            let write = match difference.wanted.clone() {
+                MasterChange::Monitor(address, options) => Write::Monitor(master, address, Box::new(options)),
+                MasterChange::Set(changes) => Command::SetOptions { master, changes }.into(),
+            };
+            admin.context.operations.change(by.clone(), write)
+        }));
+        let mut failed = None;
+        for (difference, result) in batch.iter().zip(results.await) {
+            match result {
+                Ok(()) => done.push(difference.master.as_str()),
+                Err(error) => failed = failed.or(Some((&difference.master, error))),
+            }
+        }
+        if let Some((master, error)) = failed {
+            let changed = match done.len() {
+                0 => "nothing".to_owned(),
+                1..=MAX_LISTED => done.join(", "),
+                count => format!("{count} masters; '--dry-run' shows the rest"),
+            };
+            let mut failure = to_failure(&error);
+            failure.1.error = format!("{master}: {error} (changed: {changed})");
+            return Err(failure);
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn too_large() -> Failure {
+    let remedy = format!(
+        "the limit is {} MiB, as for a configuration file",
+        MAX_FILE_BYTES >> 20
+    );
+    Failure::new(
+        StatusCode::PAYLOAD_TOO_LARGE,
+        "the request body is too large",
+        remedy,
+    )
 }
 
 pub(super) fn to_declared(difference: Difference) -> Declared {

@@ -1,31 +1,43 @@
 //! Handles `GET /v1/check` and `/v1/masters/{name}/check`, which query the servers and sentinels for problems that would
 //! break a failover. The checks are in [`sentinel_core::observe::preflight`].
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use axum::extract::{Path, State};
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
 use futures::future::join_all;
+use futures::{StreamExt as _, stream};
 use sentinel_core::commit::Group;
-use sentinel_core::observe::preflight::{Observer, preflight, weak_protection};
-use sentinel_proto::peer::Targets;
+use sentinel_core::observe::preflight::{Observer, Surveyed, preflight, weak_protection};
+use sentinel_proto::peer::{Reachability, Targets};
+use sentinel_proto::{HostPort, NodeId};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
 use utoipa::ToSchema;
 
 use crate::net::outgoing::Outgoing;
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::{Depth, missing_copy_permissions, survey};
 
+use super::failover::bad_query;
 use super::failure::Failure;
 use super::routes::Admin;
+
+/// How many masters are checked at a time.
+pub(crate) const MASTERS_AT_ONCE: usize = 32;
+/// A check's share of the 256 descriptors that are withheld from clients.
+const MAX_CONNECTIONS: usize = 96;
 
 /// Connects to the servers for a check. Only one check runs at a time, so requests cannot exhaust the servers' connections.
 #[derive(Debug)]
 pub struct Surveyor {
     pub(super) outgoing: Outgoing,
     is_busy: AtomicBool,
+    connections: Semaphore,
 }
 
 impl Surveyor {
@@ -35,6 +47,7 @@ impl Surveyor {
         Self {
             outgoing,
             is_busy: AtomicBool::new(false),
+            connections: Semaphore::new(MAX_CONNECTIONS),
         }
     }
 }
@@ -72,15 +85,38 @@ pub struct Finding {
     pub remedy: String,
 }
 
+/// A part of the masters, in the order of `/v1/masters`.
+#[derive(Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Page {
+    /// Start with this master.
+    #[serde(default)]
+    from: String,
+    /// Check at most this many masters.
+    limit: Option<usize>,
+}
+
 #[utoipa::path(
     get, path = "/v1/check", operation_id = "check_all",
     summary = "Settings and permissions that would break a failover",
+    params(Page),
     responses((status = 200, body = Vec<Finding>))
 )]
-pub(super) async fn all(State(admin): State<Admin>) -> Response {
+pub(super) async fn all(State(admin): State<Admin>, page: Result<Query<Page>, QueryRejection>) -> Response {
+    let Page { from, limit } = match page {
+        Ok(Query(page)) => page,
+        Err(rejected) => return bad_query(&rejected).into_response(),
+    };
     let state = admin.context.view.state.load_full();
-    let groups: Vec<Arc<Group>> = state.groups.values().cloned().collect();
-    check(&admin, &groups).await
+    let groups = state
+        .groups
+        .values()
+        .skip_while(|group| group.name.as_str() < from.as_str());
+    check(
+        &admin,
+        groups.take(limit.unwrap_or(usize::MAX)).cloned().collect(),
+    )
+    .await
 }
 
 #[utoipa::path(
@@ -92,13 +128,13 @@ pub(super) async fn all(State(admin): State<Admin>) -> Response {
 pub(super) async fn one(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
     let group = admin.context.view.state.load().groups.get(name.as_str()).cloned();
     match group {
-        Some(group) => check(&admin, &[group]).await,
+        Some(group) => check(&admin, vec![group]).await,
         None => Failure::no_such_master(&name).into_response(),
     }
 }
 
-async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
-    let Some(busy) = BusyGuard::try_acquire(&admin.surveyor) else {
+async fn check(admin: &Admin, groups: Vec<Arc<Group>>) -> Response {
+    let Some(_busy) = BusyGuard::try_acquire(&admin.surveyor) else {
         return Failure::new(
             StatusCode::CONFLICT,
             "another check is under way",
@@ -106,63 +142,78 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
         )
         .into_response();
     };
-    let context = &admin.context;
-    let state = context.view.state.load_full();
-    let mut findings = Vec::new();
     let reached = (admin.reachability)(Targets::Sentinels).await;
-    for group in groups {
-        let servers = group.servers();
-        let surveys = servers.map(|address| {
-            let myid = &context.view.myid;
-            let settings = LinkSettings::of(group, address.clone(), myid, &busy.0.outgoing);
-            async move {
-                let mut surveyed = survey(&settings, Depth::Full, || context.clock.wall()).await;
-                if context.view.copies.limits.max_bytes > 0 && surveyed.would_be_copied(group) {
-                    surveyed.missing_for_copies = missing_copy_permissions(&settings).await;
-                }
-                surveyed
-            }
-        });
-        let reachability = (admin.reachability)(Targets::Servers(group.name.clone()));
-        let (surveyed, mut reachability) = tokio::join!(join_all(surveys), reachability);
-        let observers = state.members.iter().map(|(node, member)| Observer {
-            address: member.address.clone(),
-            servers: reachability.remove(node),
-            sentinels: reached.get(node).cloned(),
-        });
-        let observers: Vec<Observer> = observers.collect();
-        let explained = (admin.why)(Some(group.name.clone())).await.unwrap_or_default();
-        let obstacles = explained
-            .iter()
-            .filter_map(|explained| explained.obstacle.as_ref());
-        findings.extend(obstacles.map(|obstacle| Finding {
-            master: group.name.to_string(),
-            code: obstacle.name().to_owned(),
-            about: group.name.to_string(),
-            what: obstacle.text(),
-            why: "the master would not be replaced if it failed now".to_owned(),
-            remedy: super::members::remedy(&context.view.members.load(), &group.name, obstacle),
-        }));
-        let mut found = preflight(&state, group, &surveyed, &observers, context.clock.wall());
-        let safeguards = explained.iter().flat_map(|explained| &explained.safeguards);
-        found.extend(safeguards.filter_map(|safeguard| safeguard.finding(group)));
-        found.extend(
-            explained
-                .into_iter()
-                .filter_map(|explained| explained.sync_health)
-                .flat_map(|sync_health| sync_health.findings),
-        );
-        found.extend(sentinel_findings(admin, group));
-        findings.extend(found.into_iter().map(|finding| Finding {
-            master: group.name.to_string(),
-            code: finding.code.to_owned(),
-            about: finding.about,
-            what: finding.what,
-            why: finding.why.to_owned(),
-            remedy: finding.remedy,
-        }));
+    let each = stream::iter(groups).map(|group| check_group(admin, group, &reached));
+    Json(each.buffered(MASTERS_AT_ONCE).concat().await).into_response()
+}
+
+async fn survey_server(admin: &Admin, group: &Group, address: &HostPort) -> Surveyed {
+    let (context, _slot) = (&admin.context, admin.surveyor.connections.acquire().await);
+    let settings = LinkSettings::of(
+        group,
+        address.clone(),
+        &context.view.myid,
+        &admin.surveyor.outgoing,
+    );
+    let mut surveyed = survey(&settings, Depth::Full, || context.clock.wall()).await;
+    if context.view.copies.limits.max_bytes > 0 && surveyed.would_be_copied(group) {
+        surveyed.missing_for_copies = missing_copy_permissions(&settings).await;
     }
-    Json(findings).into_response()
+    surveyed
+}
+
+/// `reached` says which other sentinels each sentinel reaches.
+async fn check_group(
+    admin: &Admin,
+    group: Arc<Group>,
+    reached: &BTreeMap<NodeId, Reachability>,
+) -> Vec<Finding> {
+    let (context, group) = (&admin.context, &*group);
+    let state = context.view.state.load_full();
+    let surveys = join_all(
+        group
+            .servers()
+            .map(|address| survey_server(admin, group, address)),
+    );
+    let reachability = (admin.reachability)(Targets::Servers(group.name.clone()));
+    let (surveyed, mut reachability) = tokio::join!(surveys, reachability);
+    let observers = state.members.iter().map(|(node, member)| Observer {
+        address: member.address.clone(),
+        servers: reachability.remove(node),
+        sentinels: reached.get(node).cloned(),
+    });
+    let observers: Vec<Observer> = observers.collect();
+    let explained = (admin.why)(Some(group.name.clone())).await.unwrap_or_default();
+    let obstacles = explained
+        .iter()
+        .filter_map(|explained| explained.obstacle.as_ref());
+    let mut findings = Vec::from_iter(obstacles.map(|obstacle| Finding {
+        master: group.name.to_string(),
+        code: obstacle.name().to_owned(),
+        about: group.name.to_string(),
+        what: obstacle.text(),
+        why: "the master would not be replaced if it failed now".to_owned(),
+        remedy: super::members::remedy(&context.view.members.load(), &group.name, obstacle),
+    }));
+    let mut found = preflight(&state, group, &surveyed, &observers, context.clock.wall());
+    let safeguards = explained.iter().flat_map(|explained| &explained.safeguards);
+    found.extend(safeguards.filter_map(|safeguard| safeguard.finding(group)));
+    found.extend(
+        explained
+            .into_iter()
+            .filter_map(|explained| explained.sync_health)
+            .flat_map(|sync_health| sync_health.findings),
+    );
+    found.extend(sentinel_findings(admin, group));
+    findings.extend(found.into_iter().map(|finding| Finding {
+        master: group.name.to_string(),
+        code: finding.code.to_owned(),
+        about: finding.about,
+        what: finding.what,
+        why: finding.why.to_owned(),
+        remedy: finding.remedy,
+    }));
+    findings
 }
 
 /// Findings about the sentinels themselves, which need no survey.

@@ -19,8 +19,11 @@ use sentinel_proto::SentinelId;
     summary = "The sentinel cluster",
     responses((status = 200, body = Members))
 )]
-pub(super) async fn list(State(admin): State<Admin>) -> Response {
-    Json(members::members(&admin.context.view.cluster())).into_response()
+pub(super) async fn list(State(admin): State<Admin>, headers: HeaderMap) -> Response {
+    super::report::json(admin, &headers, |admin| {
+        members::members(&admin.context.view.cluster())
+    })
+    .await
 }
 
 #[utoipa::path(

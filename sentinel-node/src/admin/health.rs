@@ -1,7 +1,5 @@
 //! Builds the responses to the liveness and readiness probes of service managers and load balancers.
 
-use sentinel_core::operators::Explanation;
-
 use crate::views::instances::Reader;
 
 use super::members::why_all_disabled;
@@ -25,12 +23,10 @@ pub(super) fn unready_reasons(reader: &Reader<'_>) -> Vec<String> {
             );
         }
     }
-    let unseen = reader
-        .monitored_groups()
-        .filter(|group| reader.instance(group, &group.address).is_none())
-        .count();
-    if unseen > 0 {
-        reasons.push(format!("{unseen} masters are not probed yet"));
+    // The monitors of all masters start together.
+    let first = reader.monitored_groups().next();
+    if first.is_some_and(|group| reader.instance(group, &group.address).is_none()) {
+        reasons.push("the masters are not probed yet".to_owned());
     }
     reasons
 }
@@ -40,32 +36,5 @@ pub(super) fn response(reasons: Vec<String>) -> Health {
     Health {
         status: status.to_owned(),
         reasons,
-        remarks: Vec::new(),
-    }
-}
-
-/// The most remarks to list. Further ones are only counted.
-const MAX_REMARKS: usize = 10;
-
-/// Like `response`, with a remark for each master that cannot fail over. These do not affect readiness, or one master
-/// without a replica would take every sentinel out of service.
-pub(super) fn response_with_remarks(reasons: Vec<String>, explained: &[Explanation]) -> Health {
-    let stuck = explained.iter().filter_map(|explained| {
-        let obstacle = explained.obstacle.as_ref()?;
-        Some(format!(
-            "{} cannot be failed over: {}",
-            explained.master,
-            obstacle.text()
-        ))
-    });
-    let mut remarks: Vec<String> = stuck.collect();
-    let more = remarks.len().saturating_sub(MAX_REMARKS);
-    remarks.truncate(MAX_REMARKS);
-    if more > 0 {
-        remarks.push(format!("and {more} more: 'sentinelctl why' lists them"));
-    }
-    Health {
-        remarks,
-        ..response(reasons)
     }
 }

@@ -28,14 +28,13 @@ use tokio_util::sync::CancellationToken;
 use crate::config::os_text;
 
 use super::routes::{Admin, router};
-use crate::deadlines::HTTP_HEADER;
+use crate::deadlines::{HTTP_CONNECTION, HTTP_HEADER};
+use crate::net::stream::close_after_input;
 
 /// The limit on concurrent connections. Must stay below the 256 descriptors that are withheld from RESP clients.
 const MAX_CONNECTIONS: usize = 64;
 /// Real clients send less than 1 kB of headers.
 const HEADER_BYTES: usize = 16 * 1024;
-/// The maximum age of a connection, across all its requests. This cuts off slow readers and writers.
-const LIFETIME: Duration = Duration::from_secs(60);
 /// How long a closing connection may take to finish its current response.
 const GRACE: Duration = Duration::from_secs(2);
 /// An idle connection closes within this time of its eviction. If no slot is free by then, the next oldest is evicted.
@@ -201,10 +200,24 @@ async fn tls_connection(
     }
 }
 
-async fn connection<S>(stream: S, from: SocketAddr, app: Router, slot: Permit)
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
+async fn connection(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    from: SocketAddr,
+    app: Router,
+    slot: Permit,
+) {
+    answer_requests(&mut stream, from, app, &slot).await;
+    slot.evicted
+        .run_until_cancelled(close_after_input(&mut stream))
+        .await;
+}
+
+async fn answer_requests(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    from: SocketAddr,
+    app: Router,
+    slot: &Permit,
+) {
     let (app, had_request) = (TowerToHyperService::new(app), AtomicBool::new(false));
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(from);
@@ -221,7 +234,7 @@ where
         // An error means that the client disconnected or did not speak HTTP.
         _ = served.as_mut() => return,
         () = slot.evicted.cancelled() => {}
-        () = tokio::time::sleep(LIFETIME) => {}
+        () = tokio::time::sleep(HTTP_CONNECTION) => {}
     }
     // A connection that never sent a request has no response to finish.
     if had_request.load(Ordering::Relaxed) {

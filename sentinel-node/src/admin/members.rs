@@ -1,7 +1,5 @@
 //! Converts the membership snapshot to JSON, and explains why failover is disabled for one master or for all.
 
-use std::collections::BTreeMap;
-
 use sentinel_core::commit::Suspension;
 use sentinel_core::commit::disabled::DisabledReason;
 use sentinel_core::decide::groups::Delay;
@@ -68,19 +66,10 @@ pub(super) fn is_paused(snapshot: &MasterSnapshot) -> bool {
     snapshot.suspended_for == Some(Suspension::Paused)
 }
 
-/// Indexes the masters by name, for callers that look up many.
-pub(super) fn by_name(snapshot: &ClusterSnapshot) -> BTreeMap<&MasterName, &MasterSnapshot> {
-    snapshot
-        .masters
-        .iter()
-        .map(|snapshot| (&snapshot.name, snapshot))
-        .collect()
-}
-
 /// What to do about an obstacle. Only membership knows why failover has not been enabled.
 pub(super) fn remedy(snapshot: &ClusterSnapshot, master: &MasterName, obstacle: &Obstacle) -> String {
-    let own = snapshot.masters.iter().find(|name| name.name == *master);
-    let reason = own
+    let reason = snapshot
+        .master(master)
         .and_then(|name| name.reason.as_ref())
         .or(snapshot.reason.as_ref());
     match (obstacle, reason) {

@@ -31,6 +31,7 @@ fn own_member(role: Role) -> MemberSnapshot {
         is_self: true,
         leads: true,
         monitors: BTreeSet::from([master("m")]).into(),
+        shared_masters: 1,
         healthy: true,
         last_contact_ms: Some(0),
         last_index: Some(17),
@@ -48,6 +49,7 @@ fn enabled_cluster() -> ClusterSnapshot {
         members: vec![own_member(Role::Voter)],
         masters: vec![master_snapshot("m"), master_snapshot("n")],
         failures_tolerated: 1,
+        membership: Default::default(),
         has_lost_majority: false,
         reason: None,
     }
@@ -65,6 +67,7 @@ fn members_json_round_trips() {
         is_self: false,
         leads: false,
         monitors: BTreeSet::new().into(),
+        shared_masters: 0,
         healthy: false,
         last_contact_ms: None,
         last_index: None,
@@ -178,6 +181,7 @@ fn unjoined_node_deduplicates_and_limits_its_reasons() {
         members: vec![own_member(Role::Unjoined)],
         masters: vec![master_snapshot("m")],
         failures_tolerated: 0,
+        membership: Default::default(),
         reason: Some(general.to_owned()),
     };
     unjoined.masters[0].enabled = false;

@@ -25,6 +25,7 @@ mod plan;
 mod reachability;
 pub(crate) mod recovery;
 mod replicas;
+mod report;
 mod roles;
 mod rollback;
 mod routes;
@@ -40,7 +41,6 @@ pub(crate) use listen::serve_routes;
 pub use listen::{bind, serve, serve_when_free};
 pub use openapi::document;
 pub use routes::Admin;
-pub(crate) use routes::MAX_BODY_BYTES;
 
 /// Marks the answer to a read on a sentinel without a majority, so that the CLI can ask another one.
 pub(crate) const NO_MAJORITY_HEADER: &str = "sentinel-no-majority";

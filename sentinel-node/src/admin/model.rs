@@ -452,8 +452,6 @@ pub struct Health {
     pub status: String,
     /// Why it is not ready.
     pub reasons: Vec<String>,
-    /// Warnings about masters that could not fail over. They do not affect readiness.
-    pub remarks: Vec<String>,
 }
 
 /// `POST /v1/apply`.

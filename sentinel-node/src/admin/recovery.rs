@@ -4,6 +4,7 @@
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
 use axum::{Extension, Json};
 use sentinel_core::commit::Attribution;
 use serde::{Deserialize, Serialize};
@@ -37,18 +38,20 @@ pub(crate) struct Recovery {
     summary = "The state as a sentinel.conf. Passwords need an admin token",
     responses((status = 200, body = Export))
 )]
-pub(super) async fn export(State(admin): State<Admin>, headers: HeaderMap) -> Json<Export> {
+pub(super) async fn export(State(admin): State<Admin>, headers: HeaderMap) -> Response {
     let is_admin = admin.access.may_change(&headers, Role::Admin).is_ok();
-    let (state, parameters) = (
-        admin.context.view.state.load(),
-        admin.context.parameters.load().entries(crate::log::level()),
-    );
-    let text = config::export(&state, &parameters, is_admin);
-    Json(Export {
-        // Compare with an export that includes the passwords, because there may be none to leave out.
-        lacks_passwords: text != config::export(&state, &parameters, true),
-        text,
-    })
+    let build = move |admin: &Admin| {
+        let state = admin.context.view.state.load();
+        let parameters = admin.context.parameters.load().entries(crate::log::level());
+        let text = config::export(&state, &parameters, is_admin);
+        Export {
+            // Compare with an export that includes the passwords, because there may be none to leave out.
+            lacks_passwords: !is_admin && text != config::export(&state, &parameters, true),
+            text,
+        }
+    };
+    // Never compressed: the size would say something about the passwords.
+    super::report::json(admin, &HeaderMap::new(), build).await
 }
 
 #[utoipa::path(

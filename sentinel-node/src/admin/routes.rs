@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Query, Request, State};
+use axum::extract::{Query, Request, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Json, Response};
@@ -23,7 +23,7 @@ use super::replicas;
 use crate::actors::why::WhyPort;
 use crate::changes::control::ControlError;
 use crate::clients::Context;
-use crate::config::Role;
+use crate::config::{MAX_FILE_BYTES, Role};
 use crate::peers::{CopyReader, ReachabilityPort};
 
 use super::access::Access;
@@ -33,9 +33,6 @@ use super::{
     apply, audit, console, events, failover, health, openapi, reachability, roles, rollback, servers, why,
 };
 use super::{cluster, set_aside, status};
-
-/// The size limit of a request body.
-pub(crate) const MAX_BODY_BYTES: usize = 64 * 1024;
 
 /// The state that all handlers share.
 #[derive(Clone)]
@@ -62,6 +59,7 @@ pub(super) fn api() -> OpenApiRouter<Admin> {
         .routes(routes!(status::status))
         .routes(routes!(status::masters))
         .routes(routes!(status::master))
+        .routes(routes!(status::topology))
         .routes(routes!(why::all))
         .routes(routes!(why::one))
         .routes(routes!(reachability::matrix))
@@ -130,7 +128,6 @@ pub(super) fn router(admin: Admin) -> Router {
         .route("/console/{file}", get(console::file))
         .fallback(unknown)
         .method_not_allowed_fallback(wrong_method)
-        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(middleware::from_fn(reject_large_body))
         .with_state(admin)
 }
@@ -195,19 +192,14 @@ fn redacted_uri(uri: &Uri) -> String {
     format!("{}{pairs}", uri.path())
 }
 
-/// Refuses an excessive `Content-Length` at once. `DefaultBodyLimit` limits bodies that declare no length.
+/// Refuses an excessive `Content-Length` at once. Only `apply` reads a body, and it also limits one that declares no length.
 async fn reject_large_body(request: Request, next: Next) -> Response {
     let announced = request.headers().get(header::CONTENT_LENGTH);
     let length = announced.and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
-    if length.is_some_and(|length| length > MAX_BODY_BYTES) {
-        return Failure::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "the request body is too large",
-            "the limit is 64 KiB; apply the masters in parts",
-        )
-        .into_response();
+    match length.is_some_and(|length| length > MAX_FILE_BYTES) {
+        true => apply::too_large().into_response(),
+        false => next.run(request).await,
     }
-    next.run(request).await
 }
 
 /// Unknown parameters are rejected, so that a misspelt `dry_run` changes nothing.

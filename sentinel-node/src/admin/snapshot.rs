@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use sentinel_core::commit::options::{OPTIONS, OptionRow, ValueKind};
 use sentinel_core::commit::{Group, GroupOptions};
-use sentinel_core::membership::MasterSnapshot;
+use sentinel_core::membership::{ClusterSnapshot, MasterSnapshot};
 use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_proto::reply::info::MasterLine;
 use sentinel_proto::{EvidenceClass, HostPort};
@@ -82,7 +82,6 @@ fn sentinels(reader: &Reader<'_>) -> Vec<model::Sentinel> {
 /// The response to `/v1/masters`.
 pub(super) fn masters(reader: &Reader<'_>, now: WallTime) -> Vec<model::MasterSummary> {
     let snapshot = reader.view.cluster();
-    let names = members::by_name(&snapshot);
     let groups = reader.state.groups.values();
     groups
         .map(|group| {
@@ -90,7 +89,7 @@ pub(super) fn masters(reader: &Reader<'_>, now: WallTime) -> Vec<model::MasterSu
                 reader,
                 group,
                 &info::line(reader, group),
-                names.get(&group.name).copied(),
+                snapshot.master(&group.name),
                 now,
             )
         })
@@ -159,19 +158,18 @@ fn all_options(options: &GroupOptions) -> BTreeMap<String, String> {
     OPTIONS.iter().map(entry).collect()
 }
 
-/// The response to `/v1/masters/{name}`, or `None` for an unknown master.
-pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<model::Master> {
-    let group = reader.group(name)?;
+/// The response to `/v1/masters/{name}`.
+pub(super) fn master(
+    reader: &Reader<'_>,
+    cluster: &ClusterSnapshot,
+    group: &Group,
+    now: WallTime,
+) -> model::Master {
     let line = info::line(reader, group);
     let options = &group.options;
-    let snapshot = reader.view.cluster();
-    let snapshot = snapshot
-        .masters
-        .iter()
-        .find(|snapshot| snapshot.name == group.name);
     let observations = reader.group_view(group).unwrap_or_default();
-    Some(model::Master {
-        summary: summary(reader, group, &line, snapshot, now),
+    model::Master {
+        summary: summary(reader, group, &line, cluster.master(&group.name), now),
         hold: observations.delay_reason.clone(),
         options: model::Options {
             odown_quorum: options.odown_quorum,
@@ -204,7 +202,7 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
             .rev()
             .map(|closed| plan::closed(closed, &reader.state, &observations.timeline))
             .collect(),
-    })
+    }
 }
 
 fn recorded_servers(group: &Group) -> Vec<model::RecordedServer> {

@@ -3,9 +3,9 @@
 use super::failure::Failure;
 use super::model::{Health, Master, MasterSummary, Status};
 use super::routes::Admin;
-use super::{health, metrics, snapshot};
+use super::{health, metrics, report, snapshot};
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 
 #[utoipa::path(
@@ -18,7 +18,7 @@ pub(super) async fn status(State(admin): State<Admin>, headers: HeaderMap) -> Re
         .access
         .authenticate(&headers)
         .map(|token| token.role.to_string());
-    Json(snapshot::status(&admin.context, role)).into_response()
+    report::json(admin, &headers, |admin| snapshot::status(&admin.context, role)).await
 }
 
 #[utoipa::path(
@@ -26,9 +26,24 @@ pub(super) async fn status(State(admin): State<Admin>, headers: HeaderMap) -> Re
     summary = "A summary of each master",
     responses((status = 200, body = Vec<MasterSummary>))
 )]
-pub(super) async fn masters(State(admin): State<Admin>) -> Response {
-    let now = admin.context.clock.wall();
-    Json(snapshot::masters(&snapshot::reader(&admin.context), now)).into_response()
+pub(super) async fn masters(State(admin): State<Admin>, headers: HeaderMap) -> Response {
+    let build =
+        |admin: &Admin| snapshot::masters(&snapshot::reader(&admin.context), admin.context.clock.wall());
+    report::json(admin, &headers, build).await
+}
+
+#[utoipa::path(
+    get, path = "/v1/topology", operation_id = "status_topology",
+    summary = "Each master with its servers, options and failovers",
+    responses((status = 200, body = Vec<Master>))
+)]
+pub(super) async fn topology(State(admin): State<Admin>, headers: HeaderMap) -> Response {
+    let build = |admin: &Admin| {
+        let (reader, now) = (snapshot::reader(&admin.context), admin.context.clock.wall());
+        let (cluster, groups) = (reader.view.cluster(), reader.state.groups.values());
+        Vec::from_iter(groups.map(|group| snapshot::master(&reader, &cluster, group, now)))
+    };
+    report::json(admin, &headers, build).await
 }
 
 #[utoipa::path(
@@ -38,9 +53,9 @@ pub(super) async fn masters(State(admin): State<Admin>) -> Response {
     responses((status = 200, body = Master))
 )]
 pub(super) async fn master(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
-    let now = admin.context.clock.wall();
-    match snapshot::master(&snapshot::reader(&admin.context), &name, now) {
-        Some(master) => Json(master).into_response(),
+    let (reader, now) = (snapshot::reader(&admin.context), admin.context.clock.wall());
+    match reader.group(&name) {
+        Some(group) => Json(snapshot::master(&reader, &reader.view.cluster(), group, now)).into_response(),
         None => Failure::no_such_master(&name).into_response(),
     }
 }
@@ -68,35 +83,31 @@ pub(super) async fn healthz() -> Response {
     summary = "200 if this sentinel can take part in a failover",
     responses((status = 200, body = Health), (status = 503, body = Health))
 )]
-pub(super) async fn readyz(State(admin): State<Admin>, headers: HeaderMap) -> Response {
+pub(super) async fn readyz(State(admin): State<Admin>) -> Response {
     let reasons = health::unready_reasons(&snapshot::reader(&admin.context));
     let status = if reasons.is_empty() {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    // Remarks contain addresses, so they need read access.
-    let explained = match admin.access.may_read(&headers) {
-        Ok(()) => (admin.why)(None).await.unwrap_or_default(),
-        Err(_) => Vec::new(),
-    };
-    (status, Json(health::response_with_remarks(reasons, &explained))).into_response()
+    (status, Json(health::response(reasons))).into_response()
 }
 
-pub(super) async fn prometheus(State(admin): State<Admin>) -> Response {
+pub(super) async fn prometheus(State(admin): State<Admin>, headers: HeaderMap) -> Response {
     // If this times out, the other metrics are still useful.
     let explained = (admin.why)(None).await.unwrap_or_default();
-    let mut page = metrics::page(&admin.context, &snapshot::reader(&admin.context), &explained);
-    if let Some(recorded) = &admin.recorder {
-        admin
-            .context
-            .view
-            .state
-            .load()
-            .groups
-            .keys()
-            .for_each(crate::views::counters::declare);
-        page.push_str(&recorded.render());
-    }
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page).into_response()
+    let build = move |admin: &Admin| {
+        let reader = snapshot::reader(&admin.context);
+        let mut page = metrics::page(&admin.context, &reader, &explained);
+        if let Some(recorded) = &admin.recorder {
+            reader
+                .state
+                .groups
+                .keys()
+                .for_each(crate::views::counters::declare);
+            page.push_str(&recorded.render());
+        }
+        Ok(page.into_bytes())
+    };
+    report::respond(admin, &headers, "text/plain; version=0.0.4", build).await
 }

@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::membership::ClusterSnapshot;
 use sentinel_core::operators::{Explanation, Stage, refusal_text};
@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 
 use super::failure::Failure;
 use super::routes::Admin;
-use super::{model, snapshot};
+use super::{model, report, snapshot};
 
 /// A master's state, what would happen if it failed, and any remedy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -210,15 +210,19 @@ fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::
     }
 }
 
-/// Explains one master, or all if `name` is `None`, and adds each sentinel's opinion.
-async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failure> {
-    let Some(explained) = (admin.why)(name).await else {
-        return Err(Failure::new(
+/// Explains one master, or all if `name` is `None`.
+async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Explanation>, Failure> {
+    (admin.why)(name).await.ok_or_else(|| {
+        Failure::new(
             StatusCode::GATEWAY_TIMEOUT,
             "this sentinel is too busy to answer",
             "try again, or ask another sentinel",
-        ));
-    };
+        )
+    })
+}
+
+/// Adds each sentinel's opinion, and what only membership knows.
+fn complete(admin: &Admin, explained: &[Explanation]) -> Vec<Why> {
     let reader = snapshot::reader(&admin.context);
     let (members, refusals) = (reader.view.cluster(), reader.view.refusals.load());
     // A member that refuses this sentinel's connections may explain a missing majority, so its reason starts that remedy.
@@ -232,7 +236,7 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
             why.summary.push_str(OVERLOADED);
         }
         let name = explained.master.as_str();
-        if members.masters.iter().any(|snapshot| snapshot.name.as_str() == name && !snapshot.enabled && snapshot.redis_sentinels > 0) {
+        if members.master(&explained.master).is_some_and(|snapshot| !snapshot.enabled && snapshot.redis_sentinels > 0) {
             why.summary = format!("{name} is at {}. Redis Sentinel handles its failovers until more than half of the sentinels are migrated.", why.address);
         }
         why.remarks.extend(members.warnings.iter().filter(|warning| warning.about == name).map(|warning| Remark {
@@ -250,7 +254,7 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
         }
         why
     });
-    Ok(each.collect())
+    each.collect()
 }
 
 #[utoipa::path(
@@ -258,9 +262,9 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
     summary = "Whether each master can fail over, and what blocks it",
     responses((status = 200, body = Vec<Why>))
 )]
-pub(super) async fn all(State(admin): State<Admin>) -> Response {
+pub(super) async fn all(State(admin): State<Admin>, headers: HeaderMap) -> Response {
     match ask(&admin, None).await {
-        Ok(all) => Json(all).into_response(),
+        Ok(all) => report::json(admin, &headers, move |admin| complete(admin, &all)).await,
         Err(failure) => failure.into_response(),
     }
 }
@@ -276,7 +280,7 @@ pub(super) async fn one(State(admin): State<Admin>, Path(name): Path<String>) ->
         Ok(name) => ask(&admin, Some(name)).await,
         Err(_) => Ok(Vec::new()),
     };
-    match explained.map(|mut all| all.pop()) {
+    match explained.map(|all| complete(&admin, &all).pop()) {
         Ok(Some(why)) => Json(why).into_response(),
         Ok(None) => Failure::no_such_master(&name).into_response(),
         Err(failure) => failure.into_response(),

@@ -26,7 +26,7 @@ const NO_CHANGES: &str = "The configuration already matches the file.";
 
 /// Exits with 0 if the masters now match the file, 2 if a dry run found differences, and 1 if the request was refused.
 pub(super) fn apply(client: &Client, args: &ApplyArgs) -> ExitCode {
-    let text = match crate::config::read_text(&args.file, crate::admin::MAX_BODY_BYTES) {
+    let text = match crate::config::read_text(&args.file, crate::config::MAX_FILE_BYTES) {
         Ok(text) => text,
         Err(error) => return failed(&format!("cannot apply {}: {error}", args.file.display())),
     };

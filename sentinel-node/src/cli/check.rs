@@ -4,11 +4,13 @@ use std::process::ExitCode;
 
 use sentinel_proto::MasterName;
 
-use crate::admin::check::Finding;
+use crate::admin::check::{Finding, MASTERS_AT_ONCE};
+use crate::admin::model::MasterSummary;
 
-use super::http::Client;
+use super::failover::path_of;
+use super::http::{Client, url_encode};
 use super::output::{failed, json, print};
-use super::per_master::get_per_master;
+use super::progress::show_progress;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct CheckArgs {
@@ -19,8 +21,8 @@ pub(super) struct CheckArgs {
 
 /// Exits with 0 if there are no findings, 3 if there is only advice, 2 for a fault, and 1 if the request fails.
 pub(super) fn check(client: &Client, args: &CheckArgs) -> ExitCode {
-    let findings = match get_per_master::<Vec<Finding>>(client, args.master.as_ref(), "/check") {
-        Ok(findings) => findings.concat(),
+    let findings = match findings(client, args.master.as_ref()) {
+        Ok(findings) => findings,
         Err(text) => return failed(&text),
     };
     print(&match client.json {
@@ -33,6 +35,25 @@ pub(super) fn check(client: &Client, args: &CheckArgs) -> ExitCode {
         false if findings.is_empty() => 0,
         false => 3,
     })
+}
+
+/// Asks for a few masters at a time, because silent servers would make one request for all of them time out.
+fn findings(client: &Client, only: Option<&MasterName>) -> Result<Vec<Finding>, String> {
+    let progress = show_progress("querying masters");
+    if let Some(name) = only {
+        return client.get(&(path_of(name.as_str()) + "/check"));
+    }
+    let masters: Vec<MasterSummary> = client.get("/v1/masters")?;
+    progress.set_length(u64::try_from(masters.len()).unwrap_or(u64::MAX));
+    let mut findings = Vec::new();
+    for first in progress.wrap_iter(masters.iter()).step_by(MASTERS_AT_ONCE) {
+        let path = format!(
+            "/v1/check?from={}&limit={MASTERS_AT_ONCE}",
+            url_encode(&first.name)
+        );
+        findings.extend(client.get::<Vec<Finding>>(&path)?);
+    }
+    Ok(findings)
 }
 
 fn page(findings: &[Finding]) -> String {

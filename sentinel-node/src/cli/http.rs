@@ -19,7 +19,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use super::target::Target;
 use crate::admin::model::Problem;
 use crate::config::os_text;
-use crate::deadlines::REQUEST;
+use crate::deadlines::{HTTP_CONNECTION, REQUEST};
 use crate::net::dial::connect_any;
 use crate::net::stream::Stream;
 use crate::tls;
@@ -74,7 +74,7 @@ impl Client {
     }
 
     pub(super) fn post_text<T: DeserializeOwned>(&self, path: &str, text: &str) -> Result<T, String> {
-        self.request(Method::POST, path, text, REQUEST)
+        self.request(Method::POST, path, text, HTTP_CONNECTION)
     }
 
     /// A POST that must be answered within `limit`.

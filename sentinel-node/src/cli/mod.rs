@@ -22,7 +22,6 @@ mod members;
 mod members_page;
 mod options;
 mod output;
-mod per_master;
 mod progress;
 mod recovery;
 mod reference;

@@ -10,9 +10,9 @@ use sentinel_proto::reply::info::MasterStatus;
 use crate::admin::model::{Downtime, Instance, Master};
 
 use super::downtime::line;
+use super::failover::path_of;
 use super::http::Client;
 use super::output::{failed, json, print};
-use super::per_master::get_per_master;
 use super::render::{bytes, duration, is_parked};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -24,7 +24,11 @@ pub(super) struct TopologyArgs {
 
 /// Exits with 0 if every server and replication link is up, 2 if one is not, and 1 if the request fails.
 pub(super) fn topology(client: &Client, args: &TopologyArgs) -> ExitCode {
-    match get_per_master::<Master>(client, args.master.as_ref(), "") {
+    let masters: Result<Vec<Master>, String> = match &args.master {
+        Some(name) => client.get(&path_of(name.as_str())).map(|master| vec![master]),
+        None => client.get("/v1/topology"),
+    };
+    match masters {
         Ok(masters) => {
             print(&match client.json {
                 true => json(&masters),

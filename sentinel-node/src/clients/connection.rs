@@ -22,7 +22,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{BufferLimits, OutputLimit};
-use crate::net::stream::{Endpoint, Stream};
+use crate::net::stream::{Endpoint, Stream, close_after_input};
 use crate::pubsub::{Backlog, Delivery, Subscription, replayed};
 
 use self::reading::read;
@@ -64,6 +64,8 @@ struct Connection {
     deliveries: Option<mpsc::UnboundedReceiver<Delivery>>,
     /// `maxclients` is reached: only `SENTINEL PEER` is served.
     peer_only: bool,
+    /// The client may still be sending a request that was answered with an error.
+    has_rejected_input: bool,
 }
 
 /// Serves a connection that the caller has already counted in `connected`. `peer_only` means that it exceeds `maxclients`.
@@ -98,12 +100,15 @@ pub(super) async fn serve(context: Arc<Context>, stream: Stream, addr: Endpoint,
         output: BytesMut::new(),
         deliveries: None,
         peer_only,
+        has_rejected_input: false,
         context,
         stream,
         info,
     };
     let end = connection.run(&close).await;
-    if matches!(end, End::Closed) {
+    if connection.has_rejected_input {
+        Box::pin(close.run_until_cancelled(close_after_input(&mut connection.stream))).await;
+    } else if matches!(end, End::Closed) {
         close_tls(&mut connection.stream).await;
     }
     connection.finish(end);
@@ -222,8 +227,14 @@ impl Connection {
         usize::try_from(self.context.settings.limits.query).unwrap_or(usize::MAX)
     }
 
-    /// Closes without a reply, as Redis does.
-    fn too_much_input<T>(&self) -> Result<T, ()> {
+    /// Answers with an error before the connection is closed.
+    fn reject_input(&mut self, error: ProtocolError) {
+        self.write(&ErrorReply::from(error).into());
+        (self.input, self.has_rejected_input) = (BytesMut::new(), true);
+    }
+
+    fn too_much_input<T>(&mut self) -> Result<T, ()> {
+        self.reject_input(ProtocolError::TotalTooBig);
         self.context.counters.query_limit.fetch_add(1, Ordering::Relaxed);
         let line = self.info.line(self.context.clock.mono());
         tracing::warn!("Closing client that reached max query buffer length: {line}");
@@ -254,7 +265,7 @@ impl Connection {
                 Err(error) => {
                     let counters = &self.context.counters;
                     counters.protocol_errors.fetch_add(1, Ordering::Relaxed);
-                    self.write(&ErrorReply::from(error).into());
+                    self.reject_input(error);
                     break Err(());
                 }
             }
@@ -272,14 +283,19 @@ impl Connection {
             return Err(());
         }
         if self.context.pause.may_be_active() {
-            self.wait_while_paused(&words, close).await?;
+            Box::pin(self.wait_while_paused(&words, close)).await?;
             self.start_output();
         }
         let action = dispatch(&self.context, &mut self.session, &words);
         self.decoder.set_authenticated(self.session.is_authenticated());
         self.publish_labels();
 
-        self.act(action, close).await
+        match action {
+            Action::Reply(frame) => self.reply(&frame),
+            // Boxed, so that a connection does not carry the space for the largest deferred request.
+            other => return Box::pin(self.act(other, close)).await,
+        }
+        Ok(None)
     }
 
     async fn act(&mut self, action: Action, close: &CancellationToken) -> Result<Option<End>, ()> {
@@ -314,8 +330,7 @@ impl Connection {
             }
             Action::Clients(operation) => {
                 self.publish_usage();
-                let id = self.session.id;
-                let (frame, close_self) = deferred::clients(&self.context, id, operation).await;
+                let (frame, close_self) = deferred::clients(&self.context, &self.info, operation).await;
                 self.reply(&frame);
                 if close_self {
                     return Err(());

@@ -220,11 +220,18 @@ pub(super) async fn track(context: &Context, session: &mut Session, request: &Tr
 }
 
 /// Implements `CLIENT LIST`, `INFO` and `KILL`. The flag means that the caller's connection must close after the reply.
-pub(super) async fn clients(context: &Context, me: u64, operation: ClientsOperation) -> (Frame, bool) {
-    let all = context.clients.list().await;
-    let now = context.clock.mono();
+pub(super) async fn clients(
+    context: &Context,
+    caller: &Arc<ClientInfo>,
+    operation: ClientsOperation,
+) -> (Frame, bool) {
+    let all = match operation {
+        ClientsOperation::Info => vec![Arc::clone(caller)],
+        _ => context.clients.list().await,
+    };
+    let (me, now) = (caller.id, context.clock.mono());
     match operation {
-        ClientsOperation::Info => (lines(all.iter().filter(|client| client.id == me), now), false),
+        ClientsOperation::Info => (lines(all.iter(), now), false),
         ClientsOperation::List(filter) => {
             let of_kind = |client: &&Arc<ClientInfo>| filter.kind.is_none_or(|kind| is_kind(client, kind));
             let listed = match filter.ids {

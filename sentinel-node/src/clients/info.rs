@@ -1,5 +1,7 @@
 //! Builds the reply to `INFO` from the counters and snapshots.
 
+use std::ffi::CStr;
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
 
 use sentinel_core::commit::Group;
@@ -40,26 +42,29 @@ fn size(count: u64) -> usize {
 }
 
 fn server(context: &Context) -> ServerInfo {
-    let uname = rustix::system::uname();
-    let part = |text: &std::ffi::CStr| text.to_string_lossy().into_owned();
-    let executable = std::env::current_exe().map(|path| path.display().to_string());
+    static OS: LazyLock<String> = LazyLock::new(|| {
+        let uname = rustix::system::uname();
+        [uname.sysname(), uname.release(), uname.machine()]
+            .map(CStr::to_string_lossy)
+            .join(" ")
+    });
+    static EXECUTABLE: LazyLock<String> = LazyLock::new(|| {
+        std::env::current_exe()
+            .map(|path| path.display().to_string())
+            .unwrap_or_default()
+    });
     let now = context.clock.mono();
     ServerInfo {
         redis_version: REDIS_VERSION.to_owned(),
         build_id: env!("CARGO_PKG_VERSION").to_owned(),
-        os: format!(
-            "{} {} {}",
-            part(uname.sysname()),
-            part(uname.release()),
-            part(uname.machine())
-        ),
+        os: OS.clone(),
         process_id: std::process::id(),
         supervised: context.settings.supervised,
         run_id: context.run_id.clone(),
         tcp_port: context.settings.port,
         server_time_usec: context.clock.wall().0.saturating_mul(1000),
         uptime_s: now.ms_since(context.started) / 1000,
-        executable: executable.unwrap_or_default(),
+        executable: EXECUTABLE.clone(),
         config_file: context.settings.config_file.clone(),
         listeners: context.settings.listeners.clone(),
     }

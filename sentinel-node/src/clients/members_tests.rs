@@ -41,6 +41,7 @@ fn leading() -> MemberSnapshot {
         is_self: true,
         leads: true,
         monitors: Arc::new([name("m"), name("n")].into()),
+        shared_masters: 1,
         healthy: true,
         last_contact_ms: Some(0),
         last_index: Some(17),
@@ -60,6 +61,7 @@ fn expected() -> MemberSnapshot {
         is_self: false,
         leads: false,
         monitors: Arc::default(),
+        shared_masters: 1,
         healthy: false,
         last_contact_ms: None,
         last_index: None,
@@ -109,6 +111,7 @@ fn members_are_maps_in_resp3_and_flat_arrays_in_resp2() {
         cluster_id: 255,
         masters: vec![enabled()],
         failures_tolerated: 1,
+        membership: Default::default(),
         reason: None,
         members: vec![leading(), expected()],
         ..ClusterSnapshot::default()

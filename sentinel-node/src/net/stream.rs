@@ -8,9 +8,24 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf, copy, sink};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsStream;
+
+use crate::deadlines::STEP;
+
+/// The most input that is discarded before a connection is closed.
+const MAX_DISCARDED_BYTES: u64 = 128 << 20;
+
+/// Ends the output, and discards what the peer is still sending. Closing with unread input would reset the connection, and the peer
+/// would never see why its request was refused.
+pub(crate) async fn close_after_input(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
+    let discard = async {
+        let _ = stream.shutdown().await;
+        copy(&mut stream.take(MAX_DISCARDED_BYTES), &mut sink()).await
+    };
+    let _ = tokio::time::timeout(STEP, discard).await;
+}
 
 /// A connection, established and past the TLS handshake.
 #[derive(Debug)]

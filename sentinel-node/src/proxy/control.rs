@@ -26,6 +26,8 @@ pub(super) const RETRY: Duration = Duration::from_millis(50);
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 const QUEUE: usize = 4096;
 const WAIT_MS: &str = "100";
+/// After this long, the server's own timer wakes it as soon as the proxy would.
+const LAST_WAKE: Duration = Duration::from_millis(64);
 
 /// Work for the control connection. On failure, the sender is dropped without a reply.
 pub(super) enum Request {
@@ -196,7 +198,18 @@ impl Control<'_> {
     pub(super) async fn barrier(&mut self, replicas: &str) -> Result<Result<i64, String>> {
         self.server.queue(&["SPUBLISH", "__sentinel__:barrier", "x"]);
         self.server.queue(&["WAIT", replicas, WAIT_MS]);
-        let (published, waited) = (self.reply().await?, self.reply().await?);
+        let (published, mut wake_after) = (self.reply().await?, Duration::from_micros(250));
+        // With `io-threads`, a quiet server sees a replica's acknowledgement only when something wakes it. It ignores an empty line.
+        let waited = loop {
+            if wake_after >= LAST_WAKE {
+                break self.reply().await?;
+            }
+            match timeout(wake_after, next(&mut self.server)).await {
+                Ok(reply) => break reply?,
+                Err(_) => self.server.queue_encoded(b"\r\n"),
+            }
+            wake_after = wake_after.saturating_mul(2);
+        };
         Ok(match published.as_error().or(waited.as_error()) {
             Some(error) => Err(error.to_owned()),
             None => Ok(waited.as_i64().unwrap_or(0)),

@@ -110,9 +110,9 @@ impl Reader<'_> {
             peer.ping_pending_since.or(lost)
         });
         let last_ok_ms = peer.map_or(0, |peer| self.age(peer.last_ok));
-        let is_shared =
-            |other: &&std::sync::Arc<Group>| self.monitors(other) && self.state.monitors(node, &other.name);
-        let shared = self.state.groups.values().filter(is_shared).count();
+        let cluster = self.view.members.load();
+        let row = cluster.members.iter().find(|row| row.node == Some(node));
+        let shared = row.map_or(0, |row| row.shared_masters);
         SentinelDescription {
             summary: InstanceSummary {
                 name: member.myid.to_string(),

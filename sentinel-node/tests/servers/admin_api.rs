@@ -275,7 +275,6 @@ async fn failover_obstacles_appear_in_why_metrics_and_readiness() {
     assert!(page.contains(line), "{page}");
     let ready = json(address, "/readyz").await;
     assert_eq!(ready["status"], "ok", "it is no reason to keep clients away");
-    assert_eq!(ready["remarks"][0], "m cannot be failed over: it has no replica");
     let (status, text, _) = run_cli(address, &["why"], None).await;
     assert_eq!(status, Some(2));
     assert!(

@@ -222,7 +222,7 @@ fn mistakes_are_reported_with_their_line_and_cause() {
 #[test]
 fn endless_input_is_refused_with_the_limit() {
     assert!(text(&run(&["/dev/zero"]).stderr).contains("16 MiB"));
-    assert!(text(&run(&["apply", "/dev/zero"]).stderr).contains("64 KiB"));
+    assert!(text(&run(&["apply", "/dev/zero"]).stderr).contains("16 MiB"));
 }
 
 #[test]

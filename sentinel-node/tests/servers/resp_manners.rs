@@ -97,17 +97,20 @@ async fn a_write_pause_blocks_only_publish_and_expires() {
 }
 
 #[tokio::test]
-async fn a_request_above_the_query_limit_closes_without_a_reply() {
+async fn a_request_above_the_query_limit_gets_an_error_however_much_follows() {
     let server = start(|config| config.limits.query = 1024 * 1024);
     let mut client = Client::connect(&server).await;
     let word = format!("$400000\r\n{}\r\n", "x".repeat(400_000));
-    client.send(b"*4\r\n$4\r\nPING\r\n").await;
-    for _ in 0..3 {
-        let _ = tokio::io::AsyncWriteExt::write_all(&mut client.stream, word.as_bytes()).await;
+    client.send(b"*101\r\n$4\r\nPING\r\n").await;
+    for _ in 0..100 {
+        client.send(word.as_bytes()).await;
     }
-    let mut rest = Vec::new();
-    let _ = client.stream.read_to_end(&mut rest).await;
-    assert!(rest.is_empty(), "{}", String::from_utf8_lossy(&rest));
+    let mut rest = String::new();
+    client.stream.read_to_string(&mut rest).await.unwrap();
+    assert_eq!(
+        rest,
+        "-ERR Protocol error: the request exceeds client-query-buffer-limit\r\n"
+    );
     let mut other = Client::connect(&server).await;
     assert_eq!(
         info(&mut other, "client_query_buffer_limit_disconnections").await,

@@ -104,6 +104,7 @@ pub fn members() -> ClusterSnapshot {
         is_self: number == 1,
         leads: number == 1,
         monitors: Arc::new([name("m")].into()),
+        shared_masters: 1,
         healthy: true,
         last_contact_ms: Some(0),
         last_index: Some(1),
@@ -124,6 +125,7 @@ pub fn members() -> ClusterSnapshot {
             reason: None,
         }],
         failures_tolerated: 1,
+        membership: Default::default(),
         has_lost_majority: false,
         reason: None,
     }

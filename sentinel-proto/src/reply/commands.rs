@@ -1,5 +1,8 @@
 //! Builds the replies to `COMMAND` from the command table.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use crate::command::{CommandFilter, CommandRequest, CommandSpec, Renames};
 use crate::glob;
 use crate::reply::arguments::arguments;
@@ -19,9 +22,11 @@ pub fn command(request: &CommandRequest, renames: &Renames) -> Frame {
         }
         CommandRequest::Info(names) if names.is_empty() => command(&CommandRequest::All, renames),
         CommandRequest::Info(names) => {
+            let mut details = once_each(details);
             let known = |name: &String| {
-                let spec = renames.find_by_full_name(name);
-                spec.map_or(Frame::NullBulk, details)
+                renames
+                    .find_by_full_name(name)
+                    .map_or(Frame::NullBulk, &mut details)
             };
             Frame::Array(names.iter().map(known).collect())
         }
@@ -35,6 +40,18 @@ pub fn command(request: &CommandRequest, renames: &Renames) -> Frame {
             }))
         }
         CommandRequest::Help => help::lines(help::COMMAND),
+    }
+}
+
+/// Describes each command once, however often a request names it.
+fn once_each(describe: fn(&'static CommandSpec) -> Frame) -> impl FnMut(&'static CommandSpec) -> Frame {
+    let mut described = BTreeMap::new();
+    move |spec| {
+        Frame::Shared(Arc::clone(
+            described
+                .entry(spec.name)
+                .or_insert_with(|| Arc::new(describe(spec))),
+        ))
     }
 }
 
@@ -66,6 +83,7 @@ fn details(spec: &'static CommandSpec) -> Frame {
 }
 
 fn docs(names: &[String], renames: &Renames) -> Frame {
+    let mut documentation = once_each(documentation);
     let entry = |spec: &'static CommandSpec| (Frame::from(spec.name), documentation(spec));
     Frame::Map(if names.is_empty() {
         renames.commands().map(entry).collect()

@@ -136,13 +136,19 @@ pub enum MasterStatus {
     Odown,
 }
 
-impl fmt::Display for MasterStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+impl MasterStatus {
+    fn name(self) -> &'static str {
+        match self {
             Self::Ok => "ok",
             Self::Sdown => "sdown",
             Self::Odown => "odown",
-        })
+        }
+    }
+}
+
+impl fmt::Display for MasterStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
     }
 }
 
@@ -437,15 +443,24 @@ impl SentinelInfo {
         out.line("sentinel_scripts_queue_length", self.script_queue);
         out.line("sentinel_simulate_failure_flags", self.failure_flags);
         for (number, master) in self.masters.iter().enumerate() {
-            let MasterLine { name, status, .. } = master;
-            let HostPort { host, port } = &master.address;
-            out.line(
-                format_args!("master{number}"),
-                format_args!(
-                    "name={name},status={status},address={host}:{port},slaves={},sentinels={}",
-                    master.replicas, master.sentinels
-                ),
-            );
+            let [mut a, mut b, mut c, mut d] = [itoa::Buffer::new(); 4];
+            out.0.extend([
+                "master",
+                a.format(number),
+                ":name=",
+                master.name.as_str(),
+                ",status=",
+                master.status.name(),
+                ",address=",
+                &master.address.host,
+                ":",
+                b.format(master.address.port),
+                ",slaves=",
+                c.format(master.replicas),
+                ",sentinels=",
+                d.format(master.sentinels),
+                "\r\n",
+            ]);
         }
     }
 }

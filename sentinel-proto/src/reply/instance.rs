@@ -5,8 +5,10 @@
 
 use std::fmt;
 
+use smol_str::ToSmolStr as _;
+
 use crate::info::ReportedRole;
-use crate::resp::Frame;
+use crate::resp::{Fields, Frame};
 use crate::types::HostPort;
 
 /// The type of an instance, as it appears in `flags`.
@@ -194,63 +196,48 @@ pub struct SentinelDescription {
     pub voted_epoch: u64,
 }
 
-/// Field/value pairs under construction.
-struct Fields(Vec<(Frame, Frame)>);
-
-impl Fields {
-    fn text(&mut self, name: &'static str, value: impl Into<String>) {
-        self.0.push((name.into(), Frame::bulk(value)));
+fn optional(fields: &mut Fields, name: &str, value: Option<&str>) {
+    if let Some(value) = value {
+        fields.text(name, value);
     }
+}
 
-    fn number(&mut self, name: &'static str, value: impl fmt::Display) {
-        self.0.push((name.into(), Frame::bulk_number(value)));
+/// The fields up to `down-after-milliseconds`, including the master-only ones among them.
+fn common(summary: &InstanceSummary, failover_state: Option<&'static str>, o_down_ms: Option<u64>) -> Fields {
+    let mut flags = summary.flags;
+    flags.s_down |= summary.s_down_ms.is_some();
+    flags.o_down |= o_down_ms.is_some();
+    flags.failover_in_progress |= failover_state.is_some();
+    let mut fields = Fields::with_capacity(768);
+    fields.text("name", &summary.name);
+    fields.text("ip", &summary.address.host);
+    fields.number("port", summary.address.port);
+    fields.text("runid", &summary.run_id);
+    fields.text("flags", &flags.to_smolstr());
+    fields.number("link-pending-commands", summary.link_pending_commands);
+    fields.number("link-refcount", summary.link_refcount);
+    optional(&mut fields, "failover-state", failover_state);
+    fields.number("last-ping-sent", summary.last_ping_sent_ms);
+    fields.number("last-ok-ping-reply", summary.last_ok_ping_reply_ms);
+    fields.number("last-ping-reply", summary.last_ping_reply_ms);
+    for (name, ms) in [("s-down-time", summary.s_down_ms), ("o-down-time", o_down_ms)] {
+        ms.into_iter().for_each(|ms| fields.number(name, ms));
     }
+    fields.number("down-after-milliseconds", summary.down_after_ms);
+    fields
+}
 
-    fn optional(&mut self, name: &'static str, value: Option<impl fmt::Display>) {
-        if let Some(value) = value {
-            self.number(name, value);
-        }
-    }
-
-    /// Adds the fields up to `down-after-milliseconds`, including the master-only ones among them.
-    fn start(
-        summary: &InstanceSummary,
-        failover_state: Option<&'static str>,
-        o_down_ms: Option<u64>,
-    ) -> Self {
-        let mut flags = summary.flags;
-        flags.s_down |= summary.s_down_ms.is_some();
-        flags.o_down |= o_down_ms.is_some();
-        flags.failover_in_progress |= failover_state.is_some();
-        let mut fields = Self(Vec::with_capacity(24));
-        fields.text("name", summary.name.as_str());
-        fields.text("ip", summary.address.host.as_str());
-        fields.number("port", summary.address.port);
-        fields.text("runid", summary.run_id.as_str());
-        fields.number("flags", flags);
-        fields.number("link-pending-commands", summary.link_pending_commands);
-        fields.number("link-refcount", summary.link_refcount);
-        fields.optional("failover-state", failover_state);
-        fields.number("last-ping-sent", summary.last_ping_sent_ms);
-        fields.number("last-ok-ping-reply", summary.last_ok_ping_reply_ms);
-        fields.number("last-ping-reply", summary.last_ping_reply_ms);
-        fields.optional("s-down-time", summary.s_down_ms);
-        fields.optional("o-down-time", o_down_ms);
-        fields.number("down-after-milliseconds", summary.down_after_ms);
-        fields
-    }
-
-    fn reported(&mut self, info_refresh_ms: u64, role: ReportedRole, since_ms: u64) {
-        self.number("info-refresh", info_refresh_ms);
-        self.text("role-reported", role.wire());
-        self.number("role-reported-time", since_ms);
-    }
+fn reported(fields: &mut Fields, info_refresh_ms: u64, role: ReportedRole, since_ms: u64) {
+    fields.number("info-refresh", info_refresh_ms);
+    fields.text("role-reported", role.wire());
+    fields.number("role-reported-time", since_ms);
 }
 
 impl From<&MasterDescription> for Frame {
     fn from(master: &MasterDescription) -> Self {
-        let mut fields = Fields::start(&master.summary, master.failover_state, master.o_down_ms);
-        fields.reported(
+        let mut fields = common(&master.summary, master.failover_state, master.o_down_ms);
+        reported(
+            &mut fields,
             master.info_refresh_ms,
             master.role_reported,
             master.role_reported_ms,
@@ -261,18 +248,31 @@ impl From<&MasterDescription> for Frame {
         fields.number("quorum", master.odown_quorum);
         fields.number("failover-timeout", master.failover_timeout_ms);
         fields.number("parallel-syncs", master.parallel_syncs);
-        fields.optional("notification-script", master.notification_script.as_deref());
-        fields.optional("client-reconfig-script", master.client_reconfig_script.as_deref());
-        fields.optional("durability", master.durability);
-        fields.optional("address-inferred", master.is_inferred.then_some("yes"));
-        Self::Map(fields.0)
+        optional(
+            &mut fields,
+            "notification-script",
+            master.notification_script.as_deref(),
+        );
+        optional(
+            &mut fields,
+            "client-reconfig-script",
+            master.client_reconfig_script.as_deref(),
+        );
+        optional(&mut fields, "durability", master.durability);
+        optional(
+            &mut fields,
+            "address-inferred",
+            master.is_inferred.then_some("yes"),
+        );
+        fields.into()
     }
 }
 
 impl From<&ReplicaDescription> for Frame {
     fn from(replica: &ReplicaDescription) -> Self {
-        let mut fields = Fields::start(&replica.summary, None, None);
-        fields.reported(
+        let mut fields = common(&replica.summary, None, None);
+        reported(
+            &mut fields,
             replica.info_refresh_ms,
             replica.role_reported,
             replica.role_reported_ms,
@@ -286,19 +286,19 @@ impl From<&ReplicaDescription> for Frame {
         fields.number("slave-priority", replica.priority);
         fields.number("slave-repl-offset", replica.repl_offset);
         fields.number("replica-announced", u8::from(replica.announced));
-        Self::Map(fields.0)
+        fields.into()
     }
 }
 
 impl From<&SentinelDescription> for Frame {
     fn from(sentinel: &SentinelDescription) -> Self {
-        let mut fields = Fields::start(&sentinel.summary, None, None);
+        let mut fields = common(&sentinel.summary, None, None);
         fields.number("last-hello-message", sentinel.last_hello_ms);
         fields.text(
             "voted-leader",
             sentinel.voted_failover_leader.as_deref().unwrap_or("?"),
         );
         fields.number("voted-leader-epoch", sentinel.voted_epoch);
-        Self::Map(fields.0)
+        fields.into()
     }
 }

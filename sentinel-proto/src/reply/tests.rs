@@ -19,6 +19,12 @@ fn resp3(frame: &Frame) -> String {
     String::from_utf8(frame.to_bytes(Protocol::Resp3).to_vec()).unwrap()
 }
 
+fn decoded(frame: &Frame) -> Frame {
+    let mut bytes = bytes::BytesMut::from(resp3(frame).as_bytes());
+    let mut decoder = crate::resp::FrameDecoder::new(crate::resp::Limits::REPLY);
+    decoder.decode(&mut bytes).unwrap().unwrap()
+}
+
 fn summary(name: &str, port: u16, run_id: &str, kind: InstanceKind, ping_ms: u64) -> InstanceSummary {
     InstanceSummary {
         name: name.to_owned(),
@@ -101,7 +107,7 @@ fn descriptions_are_those_of_a_real_sentinel() {
 /// One test of Redis's own suite reads this position.
 #[test]
 fn the_number_of_other_sentinels_is_element_33() {
-    let Frame::Map(fields) = Frame::from(&master()) else {
+    let Frame::Map(fields) = decoded(&Frame::from(&master())) else {
         panic!("not a map");
     };
     let flat: Vec<Frame> = fields
@@ -120,7 +126,7 @@ fn conditional_fields_are_in_the_right_order() {
     master.failover_state = Some("select_slave");
     master.notification_script = Some("/n".to_owned());
     master.client_reconfig_script = Some("/c".to_owned());
-    let Frame::Map(fields) = Frame::from(&master) else {
+    let Frame::Map(fields) = decoded(&Frame::from(&master)) else {
         panic!("not a map");
     };
     let names: Vec<&str> = fields.iter().filter_map(|(name, _)| name.as_str()).collect();

@@ -1,6 +1,6 @@
 //! Encodes frames as RESP2 or RESP3.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 
 use super::frame::Frame;
 
@@ -58,6 +58,49 @@ pub fn encode(frame: &Frame, protocol: Protocol, out: &mut BytesMut) {
             out.put_slice(b"\r\n");
         }
         Frame::Verbatim { text, .. } => bulk(out, text),
+        Frame::Fields(pairs, body) => {
+            map_header(out, *pairs, protocol);
+            out.put_slice(body);
+        }
+        Frame::Shared(frame) => encode(frame, protocol, out),
+    }
+}
+
+/// Builds a map of bulk strings in one buffer. A list of masters has twenty pairs for each, which as frames would each be allocated.
+#[derive(Debug)]
+pub struct Fields {
+    pairs: usize,
+    body: Vec<u8>,
+}
+
+impl Fields {
+    /// Reserves room for `bytes` of encoded pairs.
+    #[must_use]
+    pub fn with_capacity(bytes: usize) -> Self {
+        Self {
+            pairs: 0,
+            body: Vec::with_capacity(bytes),
+        }
+    }
+
+    /// Adds a pair.
+    #[inline]
+    pub fn text(&mut self, name: &str, value: &str) {
+        self.pairs = self.pairs.saturating_add(1);
+        bulk(&mut self.body, name.as_bytes());
+        bulk(&mut self.body, value.as_bytes());
+    }
+
+    /// Adds a number as text, as Sentinel writes all of its numbers.
+    #[inline]
+    pub fn number(&mut self, name: &str, value: impl itoa::Integer) {
+        self.text(name, itoa::Buffer::new().format(value));
+    }
+}
+
+impl From<Fields> for Frame {
+    fn from(fields: Fields) -> Self {
+        Self::Fields(fields.pairs, fields.body.into())
     }
 }
 
@@ -83,7 +126,8 @@ fn count(len: usize) -> i64 {
     i64::try_from(len).unwrap_or(i64::MAX)
 }
 
-fn header(out: &mut BytesMut, kind: u8, number: i64) {
+#[inline]
+fn header(out: &mut impl BufMut, kind: u8, number: i64) {
     out.put_u8(kind);
     if number < 0 {
         out.put_u8(b'-');
@@ -93,7 +137,7 @@ fn header(out: &mut BytesMut, kind: u8, number: i64) {
 }
 
 /// Writes digit by digit: most numbers are lengths of one or two digits, for which a copy costs more.
-fn decimal(out: &mut BytesMut, number: u64) {
+fn decimal(out: &mut impl BufMut, number: u64) {
     if number >= 10 {
         decimal(out, number / 10);
     }
@@ -117,7 +161,8 @@ fn line(out: &mut BytesMut, kind: u8, text: &[u8]) {
     out.put_slice(b"\r\n");
 }
 
-fn bulk(out: &mut BytesMut, text: &[u8]) {
+#[inline]
+fn bulk(out: &mut impl BufMut, text: &[u8]) {
     header(out, b'$', count(text.len()));
     out.put_slice(text);
     out.put_slice(b"\r\n");
@@ -130,11 +175,15 @@ fn sequence(out: &mut BytesMut, kind: u8, items: &[Frame], protocol: Protocol) {
     }
 }
 
-fn map(out: &mut BytesMut, pairs: &[(Frame, Frame)], protocol: Protocol) {
+fn map_header(out: &mut BytesMut, pairs: usize, protocol: Protocol) {
     match protocol {
-        Protocol::Resp2 => header(out, b'*', count(pairs.len().saturating_mul(2))),
-        Protocol::Resp3 => header(out, b'%', count(pairs.len())),
+        Protocol::Resp2 => header(out, b'*', count(pairs.saturating_mul(2))),
+        Protocol::Resp3 => header(out, b'%', count(pairs)),
     }
+}
+
+fn map(out: &mut BytesMut, pairs: &[(Frame, Frame)], protocol: Protocol) {
+    map_header(out, pairs.len(), protocol);
     for (key, value) in pairs {
         encode(key, protocol, out);
         encode(value, protocol, out);

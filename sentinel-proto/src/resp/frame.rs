@@ -1,5 +1,7 @@
 //! The value type shared by RESP2 and RESP3.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 /// One RESP value. The same value is written differently for protocol 2 and 3, see [`super::encode`].
@@ -40,6 +42,10 @@ pub enum Frame {
         /// The text itself.
         text: Bytes,
     },
+    /// A map of bulk strings that [`super::Fields`] has encoded, with its number of pairs. No decoder returns it.
+    Fields(usize, Bytes),
+    /// A value that a reply has many times. No decoder returns it.
+    Shared(Arc<Frame>),
 }
 
 impl Frame {

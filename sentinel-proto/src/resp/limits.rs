@@ -74,8 +74,8 @@ pub enum ProtocolError {
     /// An inline command with an open quote.
     #[error("Protocol error: unbalanced quotes in request")]
     UnbalancedQuotes,
-    /// A whole request or reply above [`Limits::max_total`]. Redis closes the connection without a message.
-    #[error("Protocol error: too big request")]
+    /// A whole request or reply above [`Limits::max_total`].
+    #[error("Protocol error: the request exceeds client-query-buffer-limit")]
     TotalTooBig,
     /// A reply nested deeper than [`Limits::max_depth`].
     #[error("Protocol error: nested too deeply")]

@@ -25,6 +25,11 @@ pub(super) fn address(net: u8, group: usize, index: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, net, high, low)
 }
 
+/// The port that a replica has been told to connect to. Only the parking address is not a simulated server's.
+pub(super) fn port_of(master: Ipv4Addr) -> u16 {
+    if master == Ipv4Addr::LOCALHOST { 0 } else { PORT }
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Server {
     address: Ipv4Addr,
@@ -262,10 +267,10 @@ impl Fleet {
         match this.replica_of {
             None => write!(text, "role:master\r\n")?,
             Some(master) => {
-                let up = this.unlinked_ms.is_none();
+                let (up, port) = (this.unlinked_ms.is_none(), port_of(master));
                 write!(
                     text,
-                    "role:slave\r\nmaster_host:{master}\r\nmaster_port:{PORT}\r\n"
+                    "role:slave\r\nmaster_host:{master}\r\nmaster_port:{port}\r\n"
                 )?;
                 write!(text, "master_link_status:{}\r\n", if up { "up" } else { "down" })?;
                 let silent = if up { 0 } else { -1 };

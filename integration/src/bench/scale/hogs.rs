@@ -69,7 +69,7 @@ impl Drop for Hogs {
 /// Fails if a healthy master reaches ODOWN or is replaced, or if the killed master is not replaced.
 pub fn fail_over_under_load(bench_scale: &Path, net: u8, plan: &CpuContention) -> Result<f64> {
     let mut models = SimulatedServers::start(bench_scale, net, plan.masters)?;
-    let program = Program::built_here()?;
+    let program = Program::Ours(Program::ours()?);
     let config = SentinelConfig {
         groups: plan.masters,
         down_after_ms: plan.down_after_ms,

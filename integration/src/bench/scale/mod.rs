@@ -11,4 +11,9 @@ mod serve;
 
 pub use hogs::{CpuContention, fail_over_under_load};
 pub use run::{Deaths, Figures, IdleCost, Plan, measure};
-pub use serve::serve;
+pub use serve::serve_if_asked;
+pub(super) use {
+    models::SimulatedServers,
+    run::kill_masters,
+    sentinels::{SentinelConfig, Sentinels, name},
+};

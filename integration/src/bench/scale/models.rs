@@ -14,7 +14,7 @@ const GROUPS_PER_SHARD: usize = 500;
 
 /// A handle to all simulated servers.
 #[derive(Debug)]
-pub(super) struct SimulatedServers {
+pub(crate) struct SimulatedServers {
     net: u8,
     shards: Vec<Shard>,
 }
@@ -30,16 +30,16 @@ struct Shard {
 
 /// Commands that the servers received so far.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Counts {
-    pub(super) ping: u64,
-    pub(super) info: u64,
+pub(crate) struct Counts {
+    pub(crate) ping: u64,
+    pub(crate) info: u64,
     /// All commands.
-    pub(super) all: u64,
+    pub(crate) all: u64,
 }
 
 impl SimulatedServers {
-    /// Starts `groups` groups with the `bench-scale` binary at `program`. `net` selects the subnet, which separates runs.
-    pub(super) fn start(program: &Path, net: u8, groups: usize) -> Result<Self> {
+    /// Starts `groups` groups with the benchmark at `program`. `net` selects the subnet, which separates runs.
+    pub(crate) fn start(program: &Path, net: u8, groups: usize) -> Result<Self> {
         let mut shards = Vec::new();
         for first in (0..groups).step_by(GROUPS_PER_SHARD) {
             let count = GROUPS_PER_SHARD.min(groups - first);
@@ -66,17 +66,17 @@ impl SimulatedServers {
 
     /// The address of a group's initial master.
     #[must_use]
-    pub(super) fn master(&self, group: usize) -> Ipv4Addr {
+    pub(crate) fn master(&self, group: usize) -> Ipv4Addr {
         address(self.net, group, 0)
     }
 
     /// The addresses of a group's initial replicas.
-    pub(super) fn replicas(&self, group: usize) -> impl Iterator<Item = Ipv4Addr> + '_ {
+    pub(crate) fn replicas(&self, group: usize) -> impl Iterator<Item = Ipv4Addr> + '_ {
         (1..SERVERS).map(move |index| address(self.net, group, index))
     }
 
     /// Kills the present masters of these groups, all at once.
-    pub(super) fn kill_masters(&mut self, groups: &[usize]) -> Result<()> {
+    pub(crate) fn kill_masters(&mut self, groups: &[usize]) -> Result<()> {
         for shard in &mut self.shards {
             let masters = shard.ask("masters")?;
             let of_group = |server: &usize| groups.contains(&(shard.first + server / SERVERS));
@@ -93,27 +93,27 @@ impl SimulatedServers {
     }
 
     /// How many live servers are masters.
-    pub(super) fn count_masters(&mut self) -> Result<usize> {
+    pub(crate) fn count_masters(&mut self) -> Result<usize> {
         let count = |shard: &mut Shard| Ok(shard.ask("masters")?.split_whitespace().count());
         self.shards.iter_mut().map(count).sum()
     }
 
     /// Starts all dead servers again.
-    pub(super) fn revive(&mut self) -> Result<()> {
+    pub(crate) fn revive(&mut self) -> Result<()> {
         self.shards
             .iter_mut()
             .try_for_each(|shard| shard.ask("revive").map(drop))
     }
 
     /// Makes the servers simulate one sentinel for each hello prefix (`ip,port,id`).
-    pub(super) fn simulate_sentinels(&mut self, prefixes: &[String]) -> Result<()> {
+    pub(crate) fn simulate_sentinels(&mut self, prefixes: &[String]) -> Result<()> {
         let command = format!("echo {}", prefixes.join(" "));
         self.shards
             .iter_mut()
             .try_for_each(|shard| shard.ask(&command).map(drop))
     }
 
-    pub(super) fn counts(&mut self) -> Result<Counts> {
+    pub(crate) fn counts(&mut self) -> Result<Counts> {
         let mut sum = Counts::default();
         for shard in &mut self.shards {
             let line = shard.ask("count")?;

@@ -69,6 +69,8 @@ pub struct Deaths {
     pub query_ms: f64,
     /// Switches of healthy masters and repeated switches, counted per sentinel.
     pub needless: usize,
+    /// `-odown` events, each of which claims that a dead master is back.
+    pub false_recoveries: usize,
 }
 
 /// The results for one implementation and one size.
@@ -156,7 +158,7 @@ fn measure_in(
                     outcome => outcome?,
                 }
             }
-            let figures = measure_failovers(sentinels, servers, &doomed, plan)?;
+            let figures = kill_masters(sentinels, servers, &doomed, plan.timeout)?;
             eprintln!("  {share}: {figures:?}");
             let is_stuck = figures.left > 0;
             deaths.insert(share.to_owned(), figures);
@@ -204,21 +206,21 @@ fn measure_idle(sentinels: &mut Sentinels, servers: &mut SimulatedServers, plan:
     Ok(rest)
 }
 
-fn measure_failovers(
+/// Kills the masters of these groups at once, and measures their failovers.
+pub(crate) fn kill_masters(
     sentinels: &Sentinels,
     servers: &mut SimulatedServers,
     doomed: &[usize],
-    plan: &Plan,
+    timeout: Duration,
 ) -> Result<Deaths> {
     let mut events = sentinels.events()?;
     let names: BTreeSet<String> = doomed.iter().map(|group| name(*group)).collect();
     let ports: Vec<u16> = sentinels.nodes.iter().map(Daemon::port).collect();
-    let probe = LatencyProbe::start(&ports, &(0..plan.masters).map(name).collect::<Vec<_>>());
+    let probe = LatencyProbe::start(&ports, &(0..sentinels.groups).map(name).collect::<Vec<_>>());
     let died = now();
     servers.kill_masters(doomed)?;
     let mut observed = EventTimes::default();
-    while observed.switched(&names).count() < names.len() && ms_since(died) < plan.timeout.as_secs_f64() * 1e3
-    {
+    while observed.switched(&names).count() < names.len() && ms_since(died) < timeout.as_secs_f64() * 1e3 {
         pause_ms(20);
         observed.read(&mut events);
     }
@@ -243,6 +245,7 @@ fn measure_failovers(
         after_odown_ms: percentile(&from_odown, 100),
         query_ms,
         needless: needless.count(),
+        false_recoveries: observed.recoveries,
     })
 }
 
@@ -253,6 +256,7 @@ pub(super) struct EventTimes {
     pub(super) odown: BTreeMap<String, Instant>,
     /// Switches by sentinel and group.
     pub(super) switches: BTreeMap<(usize, String), Vec<Instant>>,
+    recoveries: usize,
 }
 
 impl EventTimes {
@@ -264,6 +268,7 @@ impl EventTimes {
                     let name = words.nth(1).unwrap_or_default().to_owned();
                     self.odown.entry(name).or_insert(event.at);
                 }
+                "-odown" => self.recoveries += 1,
                 "+switch-master" => {
                     let name = words.next().unwrap_or_default().to_owned();
                     self.switches

@@ -11,6 +11,7 @@ use super::fleet::PORT;
 use super::models::SimulatedServers;
 use crate::bench::queries::cpu_ns;
 use crate::harness::Daemon;
+use crate::harness::cli::TOKEN;
 use crate::harness::events::Events;
 use crate::harness::http::get;
 use crate::harness::process::tail;
@@ -22,43 +23,43 @@ const POLL: Duration = Duration::from_millis(250);
 
 /// The sentinels, and their files.
 #[derive(Debug)]
-pub(super) struct Sentinels {
-    pub(super) nodes: Vec<Daemon>,
-    groups: usize,
-    pub(super) is_ours: bool,
+pub(crate) struct Sentinels {
+    pub(crate) nodes: Vec<Daemon>,
+    pub(crate) groups: usize,
+    pub(crate) is_ours: bool,
     folder: TempDir,
 }
 
 /// The sentinels' configuration.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct SentinelConfig {
+pub(crate) struct SentinelConfig {
     /// Masters, with two replicas each.
-    pub(super) groups: usize,
+    pub(crate) groups: usize,
     /// `down-after-milliseconds`.
-    pub(super) down_after_ms: u64,
+    pub(crate) down_after_ms: u64,
     /// The startup timeout.
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
     /// Redis Sentinel's files list all replicas and sentinels, as after an earlier run. Otherwise it rewrites and syncs its
     /// whole file for each of the hundreds that it discovers.
-    pub(super) skips_discovery: bool,
+    pub(crate) skips_discovery: bool,
     /// Only one Redis Sentinel runs. Two extra simulated servers act as its peers: they answer its PINGs and echo its hellos.
-    pub(super) is_alone: bool,
+    pub(crate) is_alone: bool,
 }
 
 /// The resource use of one process.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Usage {
+pub(crate) struct Usage {
     /// CPU time so far, nanoseconds.
-    pub(super) cpu_ns: u64,
+    pub(crate) cpu_ns: u64,
     /// Resident memory, bytes.
-    pub(super) memory: u64,
+    pub(crate) memory: u64,
     /// Open descriptors.
-    pub(super) descriptors: usize,
+    pub(crate) descriptors: usize,
 }
 
 /// Name of a group.
 #[must_use]
-pub(super) fn name(group: usize) -> String {
+pub(crate) fn name(group: usize) -> String {
     format!("m{group}")
 }
 
@@ -77,7 +78,7 @@ fn simulated_peers(
 }
 
 impl Sentinels {
-    pub(super) fn start(
+    pub(crate) fn start(
         program: &Program,
         servers: &mut SimulatedServers,
         config: &SentinelConfig,
@@ -117,7 +118,7 @@ impl Sentinels {
                 for peer in self.nodes.iter().map(Daemon::port).filter(|other| *other != port) {
                     writeln!(text, "sentinel peer 127.0.0.1 {peer}")?;
                 }
-                writeln!(text, "admin-port {}", node.admin_port())?;
+                writeln!(text, "admin-port {}\nadmin-token {TOKEN}", node.admin_port())?;
             } else {
                 text.push_str("bind 127.0.0.1\nprotected-mode no\n");
                 // Redis Sentinel does not read descriptors above `maxclients`, and reports those servers as down.
@@ -152,7 +153,7 @@ impl Sentinels {
     }
 
     /// Waits until every sentinel knows all servers and peers, reports all masters as healthy, and is able to fail over.
-    pub(super) fn wait_ready(&self, timeout: Duration) -> Result<()> {
+    pub(crate) fn wait_ready(&self, timeout: Duration) -> Result<()> {
         wait_for_every(POLL, "all groups are whole", timeout, || {
             self.nodes.iter().try_for_each(|node| self.check_discovered(node))
         })?;
@@ -162,7 +163,7 @@ impl Sentinels {
     }
 
     /// Waits until no `sentinel-node` is overloaded. An overloaded node probes less, which would understate its cost.
-    pub(super) fn wait_not_overloaded(&self, timeout: Duration) -> Result<()> {
+    pub(crate) fn wait_not_overloaded(&self, timeout: Duration) -> Result<()> {
         let check_load = |node: &Daemon| {
             let (_, metrics) = get(node.admin_port(), "/metrics")?;
             ensure!(
@@ -212,7 +213,7 @@ impl Sentinels {
         Ok(())
     }
 
-    pub(super) fn usage(&mut self) -> Result<Vec<Usage>> {
+    pub(crate) fn usage(&mut self) -> Result<Vec<Usage>> {
         let of = |node: &mut Daemon| {
             let process = node.process()?;
             let pid = process.id();
@@ -227,7 +228,7 @@ impl Sentinels {
     }
 
     /// Events of all sentinels.
-    pub(super) fn events(&self) -> Result<Events> {
+    pub(crate) fn events(&self) -> Result<Events> {
         let mut events = Events::new();
         for node in &self.nodes {
             events.subscribe(node.index(), node.port())?;
@@ -237,13 +238,13 @@ impl Sentinels {
 
     /// The last lines of each log.
     #[must_use]
-    pub(super) fn tails(&self) -> String {
+    pub(crate) fn tails(&self) -> String {
         let tails = self.nodes.iter().map(|node| tail(&node.log_path(), 20));
         tails.collect::<Vec<_>>().join("\n---\n")
     }
 
     /// Stops the sentinels, preserves their directory and returns its path.
-    pub(super) fn keep(self) -> std::path::PathBuf {
+    pub(crate) fn keep(self) -> std::path::PathBuf {
         drop(self.nodes);
         self.folder.keep()
     }

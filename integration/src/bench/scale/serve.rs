@@ -23,7 +23,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, LocalSet, spawn_local};
 
-use super::fleet::{Fleet, PORT, Role};
+use super::fleet::{Fleet, PORT, Role, port_of};
 use super::modelled_sentinel::SimulatedSentinel;
 use crate::harness::time::now;
 
@@ -61,8 +61,18 @@ struct World {
     start: Instant,
 }
 
+/// A benchmark starts itself as `serve NET FIRST GROUPS` to host the simulated servers. Returns whether this process has done that.
+pub fn serve_if_asked() -> Result<bool> {
+    match Vec::from_iter(std::env::args().skip(1)).as_slice() {
+        [command, net, first, groups] if command == "serve" => {
+            serve(net.parse()?, first.parse()?, groups.parse()?).map(|()| true)
+        }
+        _ => Ok(false),
+    }
+}
+
 /// Serves `groups` groups, numbered from `first`, until stdin closes.
-pub fn serve(net: u8, first: usize, groups: usize) -> Result<()> {
+fn serve(net: u8, first: usize, groups: usize) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -503,7 +513,7 @@ fn role(role: &Role) -> Frame {
         Role::Replica(master, is_up, offset) => Frame::Array(vec![
             Frame::bulk_static("slave"),
             Frame::bulk(master.to_string()),
-            Frame::Integer(i64::from(PORT)),
+            Frame::Integer(i64::from(port_of(*master))),
             Frame::bulk_static(if *is_up { "connected" } else { "connect" }),
             if *is_up {
                 number(offset)

@@ -1,27 +1,42 @@
-//! Batches the replication offsets of many groups into one log entry, delaying them by a second at most.
+//! Collects the replication offsets of many groups, and proposes them together. A synced write costs the disk some 30 KB however
+//! little it holds, so the entries that share one cost far less than the same entries one by one.
 //!
-//! Nothing waits for the entry, so it never delays a failover. If it is lost, the next evaluation proposes the offsets again.
+//! Nothing waits for an entry, so it never delays a failover. If it is lost, the next evaluation proposes the offsets again.
+
+use std::collections::BTreeMap;
+
+use sentinel_proto::MasterName;
 
 use super::types::GroupsEffect;
 use crate::commit::{Command, MAX_POSITIONS, Positions};
+use crate::time::MonoTime;
+
+/// Each ten groups lengthen the time between batches by a second, up to this many.
+const MAX_PERIOD_S: u64 = 10;
 
 /// The positions that have not been proposed yet.
 #[derive(Debug, Default)]
-pub(crate) struct PositionBatch(Vec<Positions>);
+pub(crate) struct PositionBatch {
+    waiting: BTreeMap<MasterName, Positions>,
+    due: MonoTime,
+}
 
 impl PositionBatch {
     /// Adds a group's positions, replacing any that are already in the batch.
-    pub(crate) fn add(&mut self, positions: Positions, effects: &mut Vec<GroupsEffect>) {
-        self.0.retain(|other| other.master != positions.master);
-        self.0.push(positions);
-        if self.0.len() >= MAX_POSITIONS {
-            self.send(effects);
-        }
+    pub(crate) fn add(&mut self, positions: Positions) {
+        self.waiting.insert(positions.master.clone(), positions);
     }
 
-    pub(crate) fn send(&mut self, effects: &mut Vec<GroupsEffect>) {
-        if !self.0.is_empty() {
-            let groups = std::mem::take(&mut self.0);
+    /// Proposes the batch if it is due. `groups` is the number of all groups.
+    pub(crate) fn send(&mut self, groups: usize, now: MonoTime, effects: &mut Vec<GroupsEffect>) {
+        if now < self.due {
+            return;
+        }
+        let period_s = u64::try_from(groups / 10).map_or(MAX_PERIOD_S, |s| s.min(MAX_PERIOD_S));
+        self.due = now.plus(period_s.saturating_mul(1_000));
+        let mut waiting = std::mem::take(&mut self.waiting).into_values().peekable();
+        while waiting.peek().is_some() {
+            let groups = waiting.by_ref().take(MAX_POSITIONS).collect();
             effects.push(GroupsEffect::ProposeUntracked(Command::RecordPositions {
                 groups,
             }));
@@ -31,7 +46,7 @@ impl PositionBatch {
 
 #[cfg(test)]
 mod tests {
-    use sentinel_proto::types::{MasterName, WallTime};
+    use sentinel_proto::types::WallTime;
 
     use super::*;
     use crate::commit::limits;
@@ -46,10 +61,14 @@ mod tests {
                 observed_at: WallTime(1),
                 servers: Vec::new(),
             };
-            position_batch.add(positions, &mut effects);
+            position_batch.add(positions);
         }
-        position_batch.send(&mut effects);
-        position_batch.send(&mut effects);
+        position_batch.due = MonoTime(10_000);
+        position_batch.send(2_000, MonoTime(9_999), &mut effects);
+        assert_eq!(effects, []);
+        for now in [10_000, 20_000] {
+            position_batch.send(2_000, MonoTime(now), &mut effects);
+        }
         let size = |effect: &GroupsEffect| match effect {
             GroupsEffect::ProposeUntracked(command @ Command::RecordPositions { groups }) => {
                 limits::check(command).map(|()| groups.len())

@@ -19,7 +19,7 @@ const SPREAD: u64 = 5;
 /// Periods are longer still above this many groups, where evaluating idle ones would take a fourteenth of all CPU time.
 const VERY_MANY_GROUPS: usize = 1_000;
 /// The range of periods above `VERY_MANY_GROUPS` groups. Every second evaluation then records the group's offsets, so they are
-/// at most a minute old, and the groups do not all record in the same few seconds.
+/// about a minute old at most, and the groups do not all record in the same few seconds.
 const VERY_MANY_IDLE_MS: (u64, u64) = (15_300, 29_000);
 /// With many groups, times are rounded down to this grid so that groups share wake-ups.
 const GRID_MS: u64 = 200;

@@ -60,7 +60,7 @@ pub(super) fn record(
         && servers.iter().all(is_progress)
         && let Some(positions) = Positions::of(group, &servers, timestamp(&view))
     {
-        return core.position_batch.add(positions, effects);
+        return core.position_batch.add(positions);
     }
     let changes_role = |(server, record): &(HostPort, Record)| match before(server) {
         Some(before) => before.was_master && (before.run_id != record.run_id || !record.was_master),
