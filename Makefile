@@ -19,7 +19,7 @@ BUILD_SHIPPED = $(CARGO) build --profile shipped --locked -p sentinel-node
 bench bench-proxy bench-scale bench-surface: export SENTINEL_PROGRAM ?= $(TARGET)/shipped/sentinel-node
 # The benchmarks compare with Redis 8's Sentinel, or with the system's where that cannot be installed. They print its version.
 WITH_REDIS_8 = tools/install-servers; PATH="$(CURDIR)/target/servers/redis-8/bin:$$PATH"
-SCRIPTS = .ci/run $(filter-out tools/debian,$(wildcard tools/*)) tools/debian/p* deploy/container/* $(filter-out %.py,$(wildcard integration/install/*))
+SCRIPTS = .ci/run $(filter-out tools/debian,$(wildcard tools/*)) tools/debian/p* deploy/container/* deploy/*.sh $(filter-out %.py,$(wildcard integration/install/*))
 
 .DEFAULT_GOAL := help
 .PHONY: help demo cluster dist deps \
@@ -139,8 +139,10 @@ proxy-test: deps ## Compare the proxy with Redis itself, in 2,000 generated sess
 	@tools/install-servers
 	$(CARGO) test --workspace --tests -- --ignored --nocapture --test-threads=1 proxy_errors:: proxy_differential::
 
-servers-test: deps ## Fail over with Kvrocks, and with Redis 6.0 if REDIS_6_0 is the path of its redis-server
+servers-test: deps ## Load the directives of newer servers; fail over with Kvrocks, and with Redis 6.0 if REDIS_6_0 is the path of its redis-server
+	@tools/install-servers
 	@tools/install-servers kvrocks
+	$(CARGO) test --workspace --test config -- --ignored every_directive::
 	@$(if $(REDIS_6_0),,echo "SKIPPED for lack of REDIS_6_0: Redis 6.0")
 	$(CARGO) test --workspace --test failover -- --ignored other_servers::$(if $(REDIS_6_0),,kvrocks)
 

@@ -81,3 +81,50 @@ tests:
       - expr: ALERTS{alertname=~".*SetAside"}
         eval_time: 65m
         exp_samples: []
+
+  - name: servers that stay down or behind, unless they are in downtime or one sentinel disagrees
+    interval: 1m
+    input_series:
+      - { series: 'sentinel_server_up{job="db", instance="a", master="m", server="dead:1"}', values: 0x10 }
+      - { series: 'sentinel_server_up{job="db", instance="a", master="m", server="restarted:1"}', values: 1x4 0x2 1x2 }
+      - { series: 'sentinel_server_up{job="db", instance="a", master="m", server="far:1"}', values: 0x10 }
+      - { series: 'sentinel_server_up{job="db", instance="b", master="m", server="far:1"}', values: 1x10 }
+      - { series: 'sentinel_server_up{job="db", instance="a", master="m", server="planned:1"}', values: 0x10 }
+      - { series: 'sentinel_instance_downtime{job="db", instance="a", master="m", server="planned:1"}', values: 1x10 }
+      - { series: 'sentinel_replica_applied_lag_bytes{job="db", instance="a", master="m", server="slow:1"}', values: 2000000x10 }
+      - { series: 'sentinel_replica_applied_lag_bytes{job="db", instance="a", master="m", server="far:1"}', values: 5000x10 }
+    promql_expr_test:
+      - expr: count by (alertname, server) (ALERTS{alertstate="firing", server!=""})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="RedisServerDown", server="dead:1"}', value: 1 }
+          - { labels: '{alertname="RedisReplicaLagging", server="slow:1"}', value: 1 }
+
+  - name: lost writes are reported for an hour
+    interval: 1m
+    input_series:
+      - { series: 'sentinel_last_failover_loss_bytes{job="db", master="crashed"}', values: 500x70 }
+      - { series: 'sentinel_last_failover_timestamp_seconds{job="db", master="crashed"}', values: 0x70 }
+      - { series: 'sentinel_last_failover_loss_bytes{job="db", master="planned"}', values: 0x70 }
+      - { series: 'sentinel_last_failover_timestamp_seconds{job="db", master="planned"}', values: 0x70 }
+    promql_expr_test:
+      - expr: count by (master) (ALERTS{alertname="RedisWritesLost"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{master="crashed"}', value: 1 }]
+      - expr: ALERTS{alertname="RedisWritesLost"}
+        eval_time: 65m
+        exp_samples: []
+
+  - name: protection that stays off
+    interval: 1m
+    input_series:
+      - { series: 'sentinel_safeguard_in_force{job="db", master="denied", option="fence-isolated-master", reason="cannot-pause"}', values: 0x250 }
+      - { series: 'sentinel_safeguard_in_force{job="db", master="manual", option="fence-isolated-master", reason="manual"}', values: 0x250 }
+      - { series: 'sentinel_safeguard_in_force{job="db", master="well", option="fence-isolated-master"}', values: 1x250 }
+      - { series: 'sentinel_master_can_failover{job="db", master="manual", reason="auto-failover-off"}', values: 0x250 }
+    promql_expr_test:
+      - expr: count by (alertname, master) (ALERTS{alertstate="firing", master!=""})
+        eval_time: 245m
+        exp_samples:
+          - { labels: '{alertname="RedisSafeguardNotInForce", master="denied"}', value: 1 }
+          - { labels: '{alertname="RedisAutoFailoverOff", master="manual"}', value: 1 }

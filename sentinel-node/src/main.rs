@@ -29,10 +29,7 @@ fn main() -> ExitCode {
             print!("{text}");
             ExitCode::SUCCESS
         }
-        Invocation::Message(text, true) => {
-            eprint!("{text}");
-            ExitCode::FAILURE
-        }
+        Invocation::Message(text, true) => cli::failed(text.trim_end()),
         Invocation::Command(command) => command.run(),
         Invocation::Daemon { file, extra, stdin } => daemon(file.as_deref(), extra, stdin),
     }

@@ -120,6 +120,10 @@ pub struct InstanceReport {
     pub aof_bytes: u64,
     /// `total_net_input_bytes`.
     pub received_bytes: u64,
+    /// `sync_full`.
+    pub sync_full: Option<u32>,
+    /// `client_output_buffer_limit_disconnections`.
+    pub output_overflows: Option<u32>,
     /// `number_of_libraries`: function libraries.
     pub libraries: Option<u64>,
     /// `aof_enabled`.
@@ -190,7 +194,12 @@ impl InstanceReport {
             ("# Memory", &["\nnumber_of_libraries:"]),
             (
                 "# Stats",
-                &["\ntotal_net_input_bytes:", "\nunexpected_error_replies:"],
+                &[
+                    "\ntotal_net_input_bytes:",
+                    "\nunexpected_error_replies:",
+                    "\nsync_full:",
+                    "\nclient_output_buffer_limit_disconnections:",
+                ],
             ),
         ];
         if let Some((_, keys)) = wanted.iter().find(|(title, _)| section.starts_with(title)) {
@@ -286,6 +295,8 @@ impl InstanceReport {
                 self.aof_bytes = self.aof_bytes.saturating_add(value.parse().unwrap_or(0));
             }
             "total_net_input_bytes" => self.received_bytes = value.parse().unwrap_or(0),
+            "sync_full" => self.sync_full = value.parse().ok(),
+            "client_output_buffer_limit_disconnections" => self.output_overflows = value.parse().ok(),
             "aof_base_size" => self.aof_base_size = value.parse().ok(),
             "number_of_libraries" => self.libraries = value.parse().ok(),
             "aof_enabled" => self.aof_enabled = flag(value),

@@ -36,6 +36,45 @@ groups:
           summary: "{{ $labels.master }} was failed over"
           description: "'sentinel-node history {{ $labels.master }}' shows the time, the cause and the estimated loss."
 
+      - alert: RedisServerDown
+        expr: max by (cluster, namespace, job, master, server) (sentinel_server_up) == 0 unless on (cluster, namespace, job, master, server) sentinel_instance_downtime
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "No sentinel reaches the server {{ $labels.server }} of {{ $labels.master }}"
+          description: "Start it. For longer maintenance, use 'sentinelctl downtime'. If it is gone for good, run 'sentinelctl reset {{ $labels.master }}'."
+
+      - alert: RedisReplicaLagging
+        expr: min by (cluster, namespace, job, master, server) (sentinel_replica_applied_lag_bytes) > 1048576 unless on (cluster, namespace, job, master, server) sentinel_instance_downtime
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The replica {{ $labels.server }} of {{ $labels.master }} is {{ $value | humanize1024 }}B behind"
+          description: "A failover to it would lose that much. 'sentinelctl check {{ $labels.master }}' finds the settings that can cause this."
+
+      - alert: RedisWritesLost
+        expr: max by (cluster, namespace, job, master) (sentinel_last_failover_loss_bytes) > 0 unless on (cluster, namespace, job, master) time() - max by (cluster, namespace, job, master) (sentinel_last_failover_timestamp_seconds) > 3600
+        labels: { severity: critical }
+        annotations:
+          summary: "The last failover of {{ $labels.master }} lost about {{ $value }} bytes of writes"
+          description: "'sentinelctl timeline {{ $labels.master }}' shows what happened, and whether they were set aside."
+
+      - alert: RedisSafeguardNotInForce
+        expr: max by (cluster, namespace, job, master, option, reason) (sentinel_safeguard_in_force{reason!~"not-enabled|downtime|manual|no-master|no-replica"} == bool 0) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.option }} is not in force for {{ $labels.master }} ({{ $labels.reason }})"
+          description: "'sentinelctl why {{ $labels.master }}' says what to do."
+
+      - alert: RedisAutoFailoverOff
+        expr: max by (cluster, namespace, job, master) (sentinel_master_can_failover{reason="auto-failover-off"}) == 0
+        for: 4h
+        labels: { severity: warning }
+        annotations:
+          summary: "Automatic failover of {{ $labels.master }} has been off for hours"
+          description: "If that is not intended, run 'sentinelctl auto on {{ $labels.master }}'."
+
       - alert: RedisWritesSetAside
         expr: max by (cluster, namespace, job, master, number, server, member) (sentinel_set_aside_writes) > 0
         labels: { severity: warning }

@@ -123,6 +123,7 @@ impl Coverage {
             Reason::HellosNotEchoed { .. } => "reason not-heard",
             Reason::TooFewVoters { .. } => "reason too-few-voters",
             Reason::NoMajorityOfSentinels { .. } => "reason no-majority-of-sentinels",
+            Reason::Migrating(_) => "reason migrating",
             Reason::OtherCluster { .. } => "reason other-group",
             Reason::FilesNotImported(_) => "reason lines-unread",
             Reason::Rival { .. } => "reason rival",

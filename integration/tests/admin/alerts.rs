@@ -7,7 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration::harness::data::write;
+use integration::harness::cli::{self, sentinelctl};
+use integration::harness::data::{exec, write};
 use integration::harness::http::{get, get_json};
 use integration::harness::ports::Port;
 use integration::harness::process::{Process, find_program};
@@ -26,12 +27,12 @@ fn shipped_file(name: &str) -> Result<String> {
     std::fs::read_to_string(path).context("a file of deploy/prometheus")
 }
 
-/// Writes the shipped rules without their `for:` delays, and a configuration that scrapes all sentinels and the proxy.
-fn write_config(cluster: &Cluster, proxy: u16, folder: &Path) -> Result<()> {
+/// Writes the shipped rules, with or without their `for:` delays, and a configuration that scrapes all sentinels and the proxy.
+fn write_config(cluster: &Cluster, proxy: u16, folder: &Path, has_delays: bool) -> Result<()> {
     let rules = shipped_file("alerts.yml")?;
     let rules: Vec<&str> = rules
         .lines()
-        .filter(|line| !line.trim_start().starts_with("for:"))
+        .filter(|line| has_delays || !line.trim_start().starts_with("for:"))
         .collect();
     std::fs::write(folder.join("alerts.yml"), rules.join("\n")).context("rules")?;
     let mut targets = format!("'127.0.0.1:{proxy}',");
@@ -54,11 +55,11 @@ struct Monitoring {
 }
 
 impl Monitoring {
-    fn start(cluster: &Cluster) -> Result<Self> {
+    fn start(cluster: &Cluster, has_delays: bool) -> Result<Self> {
         let folder = tempfile::tempdir().context("folder")?;
         let ports = [Port::reserve()?, Port::reserve()?, Port::reserve()?];
         let [web, listen, http] = ports.each_ref().map(Port::number);
-        write_config(cluster, http, folder.path())?;
+        write_config(cluster, http, folder.path(), has_delays)?;
         let spawn = |name: &str, program: &Path, args: String| {
             let args: Vec<String> = args.split(' ').map(str::to_owned).collect();
             Process::spawn(name, program, &args, folder.path(), &folder.path().join(name))
@@ -183,10 +184,17 @@ fn every_rule_has_data(port: u16) -> Result<()> {
             .lines()
             .filter_map(|line| line.trim().strip_prefix("expr: "))
             // `alerts-test.yml` has the results that this deployment cannot produce.
-            .filter(|rule| !needs_sync_or_tls(rule) && !rule.contains("sentinel_set_aside_"))
+            .filter(|rule| {
+                !needs_sync_or_tls(rule)
+                    && !rule.contains("sentinel_set_aside_")
+                    && !rule.contains(r#"reason="auto"#)
+            })
         {
             let words = rule.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-            for metric in words.filter(|word| word.starts_with("sentinel_")) {
+            // That metric exists only during a downtime.
+            for metric in
+                words.filter(|word| word.starts_with("sentinel_") && *word != "sentinel_instance_downtime")
+            {
                 ensure!(has_data(port, metric)?, "nothing exports {metric}");
             }
             let expression = relax_thresholds(rule);
@@ -198,7 +206,17 @@ fn every_rule_has_data(port: u16) -> Result<()> {
 
 /// Relaxes the thresholds of a rule, so that it matches whenever its metrics exist.
 fn relax_thresholds(rule: &str) -> String {
-    let conditions = ["== 0", "== 1", "== 2", "> 0.1", "> 0.35", "> 0.6", "> 0", "> 1"];
+    let conditions = [
+        "== 0",
+        "== 1",
+        "== 2",
+        "> 0.1",
+        "> 0.35",
+        "> 0.6",
+        "> 0",
+        "> 1048576",
+        "> 1",
+    ];
     let (expression, _exception) = rule.split_once(" unless ").unwrap_or((rule, ""));
     let expression = expression.replace(" < ", " <= ");
     conditions
@@ -261,7 +279,7 @@ mod needs_prometheus {
         require("prometheus");
         scenario(name, ClusterOptions::default(), |cluster| {
             cluster.require_ours();
-            let monitoring = Monitoring::start(cluster)?;
+            let monitoring = Monitoring::start(cluster, false)?;
             let port = monitoring.port();
             wait_for("a healthy deployment is silent", TIMEOUT, || {
                 let scraped = "count(count_over_time(sentinel_masters[1m]) > 2) == 3";
@@ -293,6 +311,7 @@ mod needs_prometheus {
             {
                 server.process()?.kill9()?;
             }
+            expect_alert(port, "RedisServerDown")?;
             expect_alert(port, "RedisMasterWithoutSuccessor")?;
             cluster.server_at_mut(master)?.process()?.kill9()?;
             expect_alert(port, "RedisMasterDown")?;
@@ -302,6 +321,65 @@ mod needs_prometheus {
             cluster.node_mut(1)?.process()?.kill9()?;
             expect_alert(port, "SentinelWithoutMajority")
         });
+    }
+
+    #[test]
+    fn a_drained_upgrade_is_quiet_and_lost_writes_are_not() {
+        require("prometheus");
+        scenario(
+            "a_drained_upgrade_is_quiet_and_lost_writes_are_not",
+            cli::options(),
+            |cluster| {
+                cluster.require_ours();
+                let monitoring = Monitoring::start(cluster, true)?;
+                let port = monitoring.port();
+                wait_for("it scrapes", TIMEOUT, || {
+                    has_data(port, "sentinel_masters")?.then_some(()).context("no")
+                })?;
+                let master = cluster.master_port()?;
+                write(cluster, master, "before", 100)?;
+                for server in cluster.ports_except(master).into_iter().chain([master]) {
+                    ensure!(sentinelctl(cluster, 0, &["drain", &format!("127.0.0.1:{server}")])?.status == 0);
+                    cluster.server_at_mut(server)?.stop()?;
+                    let master = cluster.master_port()?;
+                    cluster.server_at_mut(server)?.launch_as(&[
+                        "--replicaof".into(),
+                        "127.0.0.1".into(),
+                        master.to_string(),
+                    ])?;
+                    cluster.wait_replica(server, master, TIMEOUT)?;
+                    cluster.wait_ready()?;
+                }
+                expect_alert(port, "RedisMasterFailedOver")?;
+                ensure!(
+                    !has_data(
+                        port,
+                        r#"max_over_time(ALERTS{alertstate="firing",severity!="info"}[1h])"#
+                    )?,
+                    "{:?}",
+                    firing(port)?
+                );
+
+                let master = cluster.master_port()?;
+                cluster.wait_recorded()?;
+                // The replicas cannot reconnect.
+                for replica in cluster.ports_except(master) {
+                    exec(
+                        cluster,
+                        replica,
+                        &["CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong"],
+                    )?;
+                }
+                exec(cluster, master, &["CLIENT", "KILL", "TYPE", "replica"])?;
+                write(cluster, master, "lost", 100)?;
+                let is_seen = "min(sentinel_replica_applied_lag_bytes) > 1000";
+                wait_for("the lag is seen", TIMEOUT, || {
+                    has_data(port, is_seen)?.then_some(()).context("no")
+                })?;
+                cluster.server_at_mut(master)?.kill()?;
+                expect_alert(port, "RedisWritesLost")
+            },
+        );
     }
 
     #[test]
@@ -336,7 +414,7 @@ mod needs_prometheus {
             ClusterOptions::default(),
             |cluster| {
                 cluster.require_ours();
-                let monitoring = Monitoring::start(cluster)?;
+                let monitoring = Monitoring::start(cluster, false)?;
                 let (port, master) = (monitoring.port(), cluster.master_port()?);
                 let replica = cluster.ports_except(master)[0];
                 let set_read_only = |cluster: &Cluster, value: &str| {

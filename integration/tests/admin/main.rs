@@ -11,6 +11,7 @@ mod api_document;
 mod audit;
 mod check;
 mod console;
+mod daily_work;
 mod declared;
 mod downtime;
 mod drain;

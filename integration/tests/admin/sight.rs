@@ -108,7 +108,7 @@ fn a_timeline_goes_from_the_first_miss_to_the_first_write() {
                 || {
                     let steps = steps(cluster, 0)?.join(" ");
                     ensure!(
-                        !steps.contains("first-write") && !steps.contains("loss-counted"),
+                        !steps.contains("first-write") && !steps.contains("demoted"),
                         "{steps}"
                     );
                     Ok(())
@@ -125,7 +125,7 @@ fn a_timeline_goes_from_the_first_miss_to_the_first_write() {
                         "{steps}"
                     );
                     ensure!(
-                        ["closed", "first-write", "loss-counted"]
+                        ["closed", "first-write", "demoted"]
                             .iter()
                             .all(|step| after.contains(step)),
                         "{steps}"

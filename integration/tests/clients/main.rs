@@ -7,6 +7,7 @@
 
 mod bad_input;
 mod libraries;
+mod outside;
 mod replay_switch;
 mod rules;
 mod service;

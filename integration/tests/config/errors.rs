@@ -31,7 +31,7 @@ const CASES: [(&str, u32, &str); 10] = [
         "Unbalanced quotes in configuration line",
     ),
     (
-        "no-such-directive yes\n",
+        "protected-mod yes\n",
         2,
         "Bad directive or wrong number of arguments",
     ),

@@ -1,8 +1,10 @@
-//! Every directive in `CONFIG GET *` of the installed `redis-server` must load, with the value that the server reports.
+//! Every directive in `CONFIG GET *` of each installed server must load, with the value that the server reports.
 
-use integration::harness::Daemon;
+use std::path::Path;
+
 use integration::harness::ports::Port;
-use integration::harness::{Cluster, ClusterOptions};
+use integration::harness::redis::{self, Access};
+use integration::harness::{Daemon, Deployment};
 
 /// Directives whose effects would interfere with the test.
 const LEFT_OUT: [&str; 8] = [
@@ -18,13 +20,25 @@ const LEFT_OUT: [&str; 8] = [
 
 #[test]
 fn every_directive_of_the_installed_server_loads() {
-    let options = ClusterOptions {
-        sentinels: 0,
-        replicas: 0,
-        ..ClusterOptions::default()
-    };
-    let cluster = Cluster::start_servers(options).unwrap();
-    let mut client = cluster.servers[0].client().unwrap();
+    every_directive_loads(&redis::program().unwrap());
+}
+
+#[test]
+#[ignore = "needs the servers of tools/install-servers; make servers-test runs it"]
+fn every_directive_of_newer_servers_loads() {
+    for version in ["redis-8", "valkey-9.1"] {
+        every_directive_loads(&redis::installed(version).unwrap());
+    }
+}
+
+fn every_directive_loads(program: &Path) {
+    let mut world = Deployment::new().unwrap();
+    world.server(Access::Open, "").unwrap();
+    let server = &mut world.servers[0];
+    server.kill().unwrap();
+    server.set_program(program, &[]).unwrap();
+    server.start().unwrap();
+    let mut client = server.client().unwrap();
     let all = client.command(&["CONFIG", "GET", "*"]).unwrap().pairs().unwrap();
     assert!(all.len() > 100, "only {} directives", all.len());
 
@@ -54,8 +68,13 @@ fn every_directive_of_the_installed_server_loads() {
         };
         text.push_str(&format!("{name} {value}\n"));
     }
+    text.push_str("user app on >secret ~* &* +@all -@array resetdbs db=0\n");
     let mut node = Daemon::start_with_config(folder.path(), &text, port.number()).unwrap_or_else(|error| {
         panic!("{error:#}\n{text}\nREPRODUCE WITH: cargo test --workspace --test config every_directive")
     });
+    assert_eq!(
+        node.logged("has no effect in this version"),
+        node.logged("'tls-auth-clients-user' has no effect")
+    );
     node.process().unwrap().terminate().unwrap();
 }

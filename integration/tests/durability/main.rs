@@ -33,6 +33,7 @@ mod proxy_lifecycle;
 mod proxy_moves;
 mod proxy_replicas;
 mod proxy_restarts;
+mod proxy_scans;
 mod proxy_traffic;
 mod server_faults;
 mod write_fence;

@@ -132,7 +132,6 @@ fn connections_that_cannot_move_are_closed_and_counted() {
             "WATCH key",
             "CLIENT TRACKING on",
             "WAIT 0 0",
-            "SCAN 7",
             "AUTH local secret",
             "CLIENT REPLY ON",
         ];
@@ -152,7 +151,6 @@ fn connections_that_cannot_move_are_closed_and_counted() {
             "transaction",
             "tracking",
             "wait",
-            "scan",
             "restore",
             "unsupported",
             "blocked",

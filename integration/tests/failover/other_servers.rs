@@ -64,6 +64,21 @@ fn fails_over_and_names_its_limits(program: &Path, args: &[&str], name: &str) ->
     with_servers(program, args, |cluster| {
         let report = cli(cluster, 0, &["check"], "")?.text;
         ensure!(report.contains(&format!("it runs {name}")), "{report}");
+        ensure!(
+            report.contains("use-rsid-psync yes") == (name == "Kvrocks"),
+            "{report}"
+        );
+        cluster
+            .node(0)?
+            .expect_ok(&["SENTINEL", "SET", GROUP, "crash-down-after-milliseconds", "100"])?;
+        let why = cli(cluster, 0, &["why"], "")?.text;
+        ensure!(
+            name != "Kvrocks" || !why.contains("100 ms") && why.contains("Kvrocks"),
+            "{why}"
+        );
+        cluster
+            .node(0)?
+            .expect_ok(&["SENTINEL", "SET", GROUP, "crash-down-after-milliseconds", "0"])?;
         refuses(cluster, &["SET", GROUP, "durability", "sync"])?;
 
         let (first, writer) = (

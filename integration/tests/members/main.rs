@@ -21,4 +21,5 @@ mod unjoined;
 
 mod tutorial;
 mod unrelated;
+mod votes;
 mod wiped;

@@ -11,7 +11,7 @@
 //! Switched        +switch-master, +slave ...      +promoted-slave before,          +config-update-from
 //!                                                 +failover-state-reconf-slaves    before
 //!                                                 after
-//! PlanClosed                                      +failover-end, -failover-abort-...
+//! PlanClosed      +failover-summary               +failover-end, -failover-abort-...
 //! ```
 //!
 //! * A node reports only on the masters that it monitors. The exceptions are `+switch-master` and the `+slave` events after it,
@@ -198,11 +198,10 @@ fn of_plan(change: &Change, before: &State, view: NodeState<'_>) -> Vec<Event> {
             outcome,
             ..
         } => about_group(after, master, |group| {
-            if *failover_leader == me {
-                plan_closed(group, outcome)
-            } else {
-                Vec::new()
-            }
+            let is_leader = *failover_leader == me;
+            let own = is_leader.then(|| plan_closed(group, outcome));
+            let summary = summary(group, is_leader).filter(|_| is_leader || view.monitors(master));
+            own.into_iter().flatten().chain(summary).collect()
         }),
         _ => Vec::new(),
     }
@@ -498,6 +497,26 @@ fn plan_closed(group: &Group, outcome: &PlanOutcome) -> Vec<Event> {
         .iter()
         .map(|name| Event::about(*name, &master_of(group)))
         .collect()
+}
+
+fn summary(group: &Group, is_leader: bool) -> Option<Event> {
+    let closed = group.history.last()?;
+    let (plan, number) = (&closed.plan, |value: Option<u64>| {
+        value.map_or_else(|| "unknown".to_owned(), |value| value.to_string())
+    });
+    let lost = closed
+        .loss_bound_bytes
+        .or((!closed.outcome.switched()).then_some(0));
+    let fields = format!(
+        "epoch={} outcome={} cause={} from={} duration_ms={} loss_bytes={}",
+        plan.failover_epoch,
+        closed.outcome.name(),
+        plan.cause.name(),
+        plan.old_address,
+        number(plan.duration_ms()),
+        number(lost),
+    );
+    Some(Event::failover_summary(&master_of(group), &fields, is_leader))
 }
 
 #[cfg(test)]

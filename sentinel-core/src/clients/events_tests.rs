@@ -194,7 +194,8 @@ fn a_failover_reads_as_the_leaders_and_a_followers_log() {
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6380
          * +slave slave 127.0.0.1:6379 127.0.0.1 6379 @ redis-master-node 127.0.0.1 6380
          # +failover-state-reconf-slaves master redis-master-node 127.0.0.1 6380
-         # +failover-end master redis-master-node 127.0.0.1 6380",
+         # +failover-end master redis-master-node 127.0.0.1 6380
+         # +failover-summary master redis-master-node 127.0.0.1 6380 #epoch=1 outcome=done cause=odown from=127.0.0.1:6379 duration_ms=2 loss_bytes=unknown",
     );
     assert_lines(
         &t.observer,
@@ -203,7 +204,8 @@ fn a_failover_reads_as_the_leaders_and_a_followers_log() {
          # +config-update-from sentinel 0101010101010101010101010101010101010101 127.0.0.1 16379 @ redis-master-node 127.0.0.1 6379
          # +switch-master redis-master-node 127.0.0.1 6379 127.0.0.1 6380
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6380
-         * +slave slave 127.0.0.1:6379 127.0.0.1 6379 @ redis-master-node 127.0.0.1 6380",
+         * +slave slave 127.0.0.1:6379 127.0.0.1 6379 @ redis-master-node 127.0.0.1 6380
+         * +failover-summary master redis-master-node 127.0.0.1 6380 #epoch=1 outcome=done cause=odown from=127.0.0.1:6379 duration_ms=2 loss_bytes=unknown",
     );
 }
 
@@ -242,7 +244,8 @@ fn a_new_failover_leader_reports_the_phase_it_takes_over() {
          * +slave slave 127.0.0.1:6379 127.0.0.1 6379 @ redis-master-node 127.0.0.1 6380
          # +failover-state-reconf-slaves master redis-master-node 127.0.0.1 6380
          # +failover-end-for-timeout master redis-master-node 127.0.0.1 6380
-         # +failover-end master redis-master-node 127.0.0.1 6380",
+         # +failover-end master redis-master-node 127.0.0.1 6380
+         # +failover-summary master redis-master-node 127.0.0.1 6380 #epoch=1 outcome=done-for-timeout cause=odown from=127.0.0.1:6379 duration_ms=2 loss_bytes=unknown",
     );
     assert_lines(
         &t.failover_leader,
@@ -250,7 +253,8 @@ fn a_new_failover_leader_reports_the_phase_it_takes_over() {
          # +config-update-from sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379
          # +switch-master redis-master-node 127.0.0.1 6379 127.0.0.1 6380
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6380
-         * +slave slave 127.0.0.1:6379 127.0.0.1 6379 @ redis-master-node 127.0.0.1 6380",
+         * +slave slave 127.0.0.1:6379 127.0.0.1 6379 @ redis-master-node 127.0.0.1 6380
+         * +failover-summary master redis-master-node 127.0.0.1 6380 #epoch=1 outcome=done-for-timeout cause=odown from=127.0.0.1:6379 duration_ms=2 loss_bytes=unknown",
     );
 }
 
@@ -264,12 +268,16 @@ fn only_the_failover_leader_publishes_abort_events() {
     ];
     for (outcome, event) in cases {
         let mut t = reference();
+        let summary = format!(
+            "+failover-summary master redis-master-node 127.0.0.1 6379 #epoch=1 outcome={} cause=odown from=127.0.0.1:6379 duration_ms=3 loss_bytes=0",
+            outcome.name()
+        );
         t.apply(&open(None)).clear().apply(&close(outcome));
         assert_lines(
             &t.failover_leader,
-            &format!("# {event} master redis-master-node 127.0.0.1 6379"),
+            &format!("# {event} master redis-master-node 127.0.0.1 6379\n# {summary}"),
         );
-        assert!(t.observer.is_empty());
+        assert_lines(&t.observer, &format!("* {summary}"));
     }
 }
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use sentinel_proto::peer::Statement;
-use sentinel_proto::types::HostPort;
+use sentinel_proto::types::{HostPort, MasterName};
 
 use super::stale_reads::{ServerObservation, was_promoted};
 use crate::commit::{Group, KnownReplica, State, Suspension};
@@ -53,16 +53,18 @@ impl LateAddress {
 }
 
 /// The groups whose stored address may be outdated: all of them, unless a majority has confirmed the state (`is_fresh`).
-/// Even that proves nothing about a master that another cluster manages.
+/// Even that proves nothing about a master that another cluster manages, or that a Redis Sentinel got this one's vote for.
 #[must_use]
-pub fn doubtful_groups(state: &State, is_fresh: bool) -> Vec<&Arc<Group>> {
+pub fn doubtful_groups<'a>(state: &'a State, is_fresh: bool, voted: &[MasterName]) -> Vec<&'a Arc<Group>> {
     if !is_fresh {
         return state.groups.values().collect();
     }
     let suspensions = state.membership.suspended.iter();
     suspensions
         .filter(|(_, suspension)| matches!(suspension, Suspension::ForCluster(_)))
-        .filter_map(|(name, _)| state.groups.get(name))
+        .map(|(name, _)| name)
+        .chain(voted)
+        .filter_map(|name| state.groups.get(name))
         .collect()
 }
 

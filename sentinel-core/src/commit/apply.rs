@@ -82,6 +82,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::RecordLineage { .. }
         | Command::AcceptLoss { .. }
         | Command::RecordLoss { .. }
+        | Command::RecordStep { .. }
         | Command::RecordPositions { .. }
         | Command::Park { .. }
         | Command::Protect { .. }

@@ -41,6 +41,12 @@ pub(super) fn apply_data(state: &mut State, command: &Command) -> Result<Vec<Cha
             failover_epoch,
             bytes,
         } => record_loss(state, master, *failover_epoch, *bytes),
+        Command::RecordStep {
+            master,
+            failover_epoch,
+            step,
+            at,
+        } => record_step(state, master, *failover_epoch, (*step, *at)),
         Command::Park {
             master,
             address,
@@ -140,6 +146,21 @@ fn protect(
         Some(protection) => protected.insert(server.clone(), protection),
         None => protected.remove(server),
     };
+    Ok(Vec::new())
+}
+
+fn record_step(
+    state: &mut State,
+    master: &MasterName,
+    failover_epoch: u64,
+    (step, at): (super::Step, crate::time::WallTime),
+) -> Result<Vec<Change>, Rejection> {
+    let group = group_mut(state, master)?;
+    let closed = group.history.iter_mut().map(|closed| &mut closed.plan);
+    let plan = closed
+        .chain(group.plan.as_deref_mut())
+        .find(|plan| plan.failover_epoch == failover_epoch && plan.at(step).is_none());
+    plan.ok_or(Rejection::StalePlan)?.timeline.push((step, at));
     Ok(Vec::new())
 }
 

@@ -314,6 +314,17 @@ pub enum Command {
     },
     /// Records which writes were copied before their server was overwritten.
     SetAside(MasterName, Box<super::SetAsideStep>),
+    /// Adds a step that followed the switch to a failover's timeline.
+    RecordStep {
+        /// The master's name.
+        master: MasterName,
+        /// The failover.
+        failover_epoch: u64,
+        /// What happened.
+        step: Step,
+        /// When the proposer saw it.
+        at: WallTime,
+    },
 }
 
 impl Command {

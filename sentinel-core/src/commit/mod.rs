@@ -62,7 +62,10 @@ pub use downtime::Downtime;
 pub use draining::{Drain, DrainMark, Draining};
 pub use master_map::{MasterMap, MasterSet};
 pub use options::{GroupOptions, OptionChange};
-pub use plan::{ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
+pub use plan::{
+    ClosedPlan, EvidenceNote, LATER_STEPS_SINCE, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason,
+    Step,
+};
 pub use positions::{MAX_POSITIONS, OffsetUpdate, Positions};
 pub use set_aside::SetAsideStep;
 pub use state::{

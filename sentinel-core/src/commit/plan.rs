@@ -29,6 +29,17 @@ pub enum PlanCause {
 }
 
 impl PlanCause {
+    /// Name in the admin API.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::ObjectivelyDown { .. } => "odown",
+            Self::Forced => "forced",
+            Self::Coordinated => "coordinated",
+            Self::Named { .. } => "named",
+        }
+    }
+
     /// Whether an operator requested the failover. The old master may then be up, and must not accept writes after the switch.
     #[must_use]
     pub fn is_requested(&self) -> bool {
@@ -167,7 +178,16 @@ pub enum Step {
     Switched,
     /// Closed.
     Closed,
+    /// The first probe that the master did not answer, at any sentinel.
+    FirstMiss,
+    /// The new master's first write.
+    FirstWrite,
+    /// The failed master became a replica.
+    Demoted,
 }
+
+/// The log version that has [`Step::FirstMiss`] and the steps after it.
+pub const LATER_STEPS_SINCE: u32 = 14;
 
 impl Step {
     /// Name in the admin API.
@@ -183,6 +203,9 @@ impl Step {
             Self::Promoted => "promoted",
             Self::Switched => "switched",
             Self::Closed => "closed",
+            Self::FirstMiss => "first-miss",
+            Self::FirstWrite => "first-write",
+            Self::Demoted => "demoted",
         }
     }
 }
@@ -239,9 +262,16 @@ impl Plan {
     pub(crate) fn decided_at(&self) -> Option<WallTime> {
         self.timeline
             .iter()
-            .filter(|(step, _)| *step != Step::Closed)
+            .filter(|(step, _)| *step < Step::Closed)
             .map(|(_, at)| *at)
             .max()
+    }
+
+    /// The time from the first sign of the failure, or from the request, until the switch or the abort.
+    #[must_use]
+    pub fn duration_ms(&self) -> Option<u64> {
+        let began = self.timeline.iter().map(|(_, at)| *at).min()?;
+        Some(self.at(Step::Switched).or(self.at(Step::Closed))?.ms_since(began))
     }
 
     /// When a step was first taken, if it was.

@@ -7,9 +7,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::types::{MasterName, NodeId};
 
 use crate::commit::State;
+use crate::decide::groups::GroupsEffect;
 use crate::decide::groups::proposal::Proposing;
 use crate::observe::delegation::affected_masters;
 use crate::observe::repair_delay::Presence;
@@ -35,14 +37,17 @@ impl super::Engine {
     }
 
     /// Replaces the applied state, and returns the groups that changed. Unchanged groups are shared between the states.
-    pub(super) fn adopt(&mut self, state: Arc<State>, now: MonoTime) -> BTreeSet<MasterName> {
+    pub(super) fn adopt(
+        &mut self,
+        state: Arc<State>,
+        now: MonoTime,
+        effects: &mut Vec<GroupsEffect>,
+    ) -> BTreeSet<MasterName> {
         let is_new_cluster = state.membership.cluster_id != self.core.state.membership.cluster_id;
         // A membership change can alter which sentinels monitor a group, and whether its failover is enabled.
         let concerned = affected_masters(&state, &self.core.state).filter(|_| !is_new_cluster);
-        let touched = state
-            .groups_changed_since(&self.core.state)
-            .map(|group| group.name.clone());
-        let mut touched: BTreeSet<MasterName> = touched.collect();
+        let changed = state.groups_changed_since(&self.core.state);
+        let mut touched: BTreeSet<MasterName> = changed.map(|group| group.name.clone()).collect();
         match concerned {
             Some(names) => touched.extend(names),
             None => touched.extend(state.groups.keys().cloned()),
@@ -54,6 +59,7 @@ impl super::Engine {
             let before = self.core.state.groups.get(name);
             let observations = self.core.groups.entry(name.clone()).or_default();
             let (opinions, reconciler) = (observations.opinions.len(), self.reconciler.group(name));
+            let was_down = observations.odown.since().is_some();
             match before {
                 Some(before) if is_new_cluster => {
                     observations.change_cluster(group, before.address == group.address, now);
@@ -77,6 +83,12 @@ impl super::Engine {
             }
             observations.evaluation.invalidate();
             observations.update(group, now);
+            // `+switch-master` ends ODOWN, but it is not published if the address has stayed, or has come back.
+            let has_stayed = before.is_some_and(|before| before.address == group.address);
+            if was_down && has_stayed && observations.odown.since().is_none() {
+                let master = InstanceRef::master(name, &group.address);
+                effects.push(GroupsEffect::Event(Event::about(EventName::OdownEnd, &master)));
+            }
             reconciler.follow_log(group, observations, now);
             if observations.opinions.len() < opinions {
                 self.core.refresh.forget_hashes();

@@ -69,6 +69,7 @@ impl Engine {
             has_majority: false,
             connected: BTreeSet::new(),
             is_cut_off: false,
+            abstains: BTreeSet::new(),
             sets_aside: false,
             infrastructure: crate::observe::infrastructure::Infrastructure::default(),
             presence: Presence::default(),
@@ -87,7 +88,7 @@ impl Engine {
             core,
             reconciler: Reconciler::default(),
         };
-        for name in engine.adopt(state, now) {
+        for name in engine.adopt(state, now, &mut Vec::new()) {
             engine.core.schedule.reschedule(&name, Some(now), now);
         }
         engine
@@ -211,16 +212,14 @@ impl Engine {
                 self.set_node_id(me);
                 Touched::None
             }
-            GroupsInput::State(state) => self.take_state(state, (now, wall), effects),
+            GroupsInput::State(state) => self.take_state(state, now, effects),
             GroupsInput::Raft {
                 raft_leader,
                 has_majority,
             } => self.take_role(raft_leader, has_majority),
             GroupsInput::Peers(connected) => self.take_peers(connected, now),
-            GroupsInput::CutOff(is_cut_off) => {
-                self.core.is_cut_off = is_cut_off;
-                Touched::All
-            }
+            GroupsInput::CutOff(is_cut_off) => self.take_cut_off(is_cut_off),
+            GroupsInput::Abstains(masters) => self.take_abstentions(masters),
             GroupsInput::Infrastructure(measured) => self.take_infrastructure(measured),
             GroupsInput::Opinions(from, batch) => {
                 Touched::Some(self.core.take_opinions(now, from, batch, effects))
@@ -233,9 +232,9 @@ impl Engine {
                 let is_new = take_hello(&mut self.core, &name, &hello, now, effects);
                 if is_new { Touched::One(name) } else { Touched::None }
             }
-            GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
+            GroupsInput::Instance(name, facts) => self.take_instance(name, facts, now),
             GroupsInput::Progressed(name, address, progress) => self
-                .take_progress(name, &address, progress, (now, wall))
+                .take_progress(name, &address, progress, now)
                 .map_or(Touched::None, Touched::One),
             GroupsInput::InstanceGone(name, address) => self.take_departure(name, &address),
             GroupsInput::Listed(name, by, listing) => {
@@ -262,7 +261,10 @@ impl Engine {
                 Touched::One(guard.master)
             }
             GroupsInput::Ask { number, requested } => self.take_request(number, requested, effects),
-            GroupsInput::Surveyed(name, survey) => self.edit(name, |group| group.surveyed.update(survey)),
+            GroupsInput::Surveyed(name, survey) => {
+                effects.push(GroupsEffect::Changed(name.clone()));
+                self.edit(name, |group| group.surveyed.update(survey))
+            }
             GroupsInput::Drained(name, failover_epoch) => self.take_drained(name, failover_epoch),
             GroupsInput::Copied(name, number, progress) => self.take_copied(name, number, progress),
             GroupsInput::Arm(crashes) => {
@@ -275,6 +277,20 @@ impl Engine {
             }
             GroupsInput::Timer => Touched::Some(self.core.schedule.due(now)),
         }
+    }
+
+    fn take_cut_off(&mut self, is_cut_off: bool) -> Touched {
+        self.core.is_cut_off = is_cut_off;
+        Touched::All
+    }
+
+    fn take_abstentions(&mut self, masters: BTreeSet<MasterName>) -> Touched {
+        let changed = &masters ^ &self.core.abstains;
+        self.core.abstains = masters;
+        for name in &changed {
+            self.edit(name.clone(), |observations| observations.evaluation.invalidate());
+        }
+        Touched::Some(changed.into_iter().collect())
     }
 
     fn take_copied(&mut self, name: MasterName, number: u64, progress: CopyProgress) -> Touched {
@@ -331,30 +347,16 @@ impl Engine {
         }
     }
 
-    fn take_instance(
-        &mut self,
-        name: MasterName,
-        facts: Arc<InstanceFacts>,
-        (now, wall): (MonoTime, WallTime),
-    ) -> Touched {
+    fn take_instance(&mut self, name: MasterName, facts: Arc<InstanceFacts>, now: MonoTime) -> Touched {
         let Some(observations) = self.core.groups.get_mut(&name) else {
             return Touched::None;
         };
-        let is_master = || {
-            self.core
-                .state
-                .groups
-                .get(&name)
-                .is_some_and(|g| g.address == facts.address)
-        };
-        if observations.timeline.awaits_write(now) && is_master() {
-            observations.timeline.check_first_write(&facts, wall);
-        }
         self.core
             .unreachable
             .note(observations.instances.get(&facts.address), &facts);
         match observations.take_facts(facts)
             || observations.is_probed_fast()
+            || observations.timeline.awaits_write(now)
             || !self.reconciler.is_idle(&name)
         {
             true => Touched::One(name),
@@ -369,43 +371,19 @@ impl Engine {
         name: MasterName,
         address: &HostPort,
         progress: Progress,
-        (now, wall): (MonoTime, WallTime),
+        now: MonoTime,
     ) -> Option<MasterName> {
         let observations = self.core.groups.get_mut(&name)?;
         let facts = observations.instances.get_mut(address)?;
+        let has_grown = facts.progress().offset() < progress.offset();
         facts.apply_progress(progress);
-        let is_master = || {
-            self.core
-                .state
-                .groups
-                .get(&name)
-                .is_some_and(|g| g.address == *address)
-        };
-        if observations.timeline.awaits_write(now) && is_master() {
-            observations.timeline.check_first_write(facts, wall);
-        }
-        (observations.is_probed_fast() || !self.reconciler.is_idle(&name)).then_some(name)
+        let may_be_first_write = has_grown && observations.timeline.awaits_write(now);
+        (may_be_first_write || observations.is_probed_fast() || !self.reconciler.is_idle(&name))
+            .then_some(name)
     }
 
-    fn take_state(
-        &mut self,
-        state: Arc<State>,
-        (now, wall): (MonoTime, WallTime),
-        effects: &mut Vec<GroupsEffect>,
-    ) -> Touched {
-        let touched = self.adopt(state, now);
-        for name in &touched {
-            if let Some((observations, group)) = self
-                .core
-                .groups
-                .get_mut(name)
-                .zip(self.core.state.groups.get(name))
-            {
-                observations
-                    .timeline
-                    .update(group, observations.instances.get(&group.address), (now, wall));
-            }
-        }
+    fn take_state(&mut self, state: Arc<State>, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> Touched {
+        let touched = self.adopt(state, now, effects);
         // Readers must see that the opinions about a former master were dropped.
         effects.extend(touched.iter().cloned().map(GroupsEffect::Changed));
         Touched::Some(touched.into_iter().collect())

@@ -11,6 +11,7 @@ use super::announcer::Announcer;
 use super::connections::Connections;
 use super::hellos::Sender;
 use super::knowledge::Knowledge;
+use super::migration::{Vote, VoteRequest, Votes};
 use super::output::{Output, Pending, Reasons};
 use super::pace::{self, Pace, TickDelay};
 use super::phase::{Phase, Transition};
@@ -22,7 +23,7 @@ use super::succession::Supporter;
 use super::types::{Effect, Input, Local, RaftFacts, Request, Topic};
 use super::{admission, explain, follow, statement};
 use crate::commit::Member;
-use crate::time::MonoTime;
+use crate::time::{MonoTime, WallTime};
 
 /// The membership state machine of one node. It does no IO, and returns effects for the caller to run.
 #[derive(Debug)]
@@ -112,6 +113,7 @@ impl MembershipCore {
             Input::PeerConnected(met) => {
                 known.refusals.reconnected(&met.address);
                 known.peers.connect(*met, now);
+                known.forget_replaced_redis_sentinels();
             }
             Input::Statement(key, new) => {
                 let is_urgent = known
@@ -138,6 +140,7 @@ impl MembershipCore {
                 self.pending.change = None;
                 return is_committed;
             }
+            Input::Voted(votes) => known.migration.record_votes(votes, now),
             Input::Operator(request) => self.operator_request = Some(request),
             Input::ForeignHello(name, hello) => {
                 if hello.master_name == name {
@@ -185,6 +188,7 @@ impl MembershipCore {
                 if !is_leaving {
                     follow::redis_sentinel(known, &name, &hello, out);
                 }
+                known.record_redis_sentinel(&hello);
                 known.hellos.record_redis_sentinel(name, hello, now);
             }
             Input::Published(name, result) => known.hellos.record_publish(name, result, now),
@@ -220,6 +224,7 @@ impl MembershipCore {
             | Input::OfferAcked(..)
             | Input::Proposed(..)
             | Input::ConfigChanged(_)
+            | Input::Voted(_)
             | Input::Operator(_) => {}
         }
     }
@@ -338,6 +343,33 @@ impl MembershipCore {
         related
             .map(|(_, peer)| std::sync::Arc::clone(&peer.statement))
             .collect()
+    }
+
+    /// The answer to a Redis Sentinel's request for a vote. One that [`Self::votes`] lacks must be stored before it is sent.
+    /// `masters` are the group's servers that report that role.
+    #[must_use]
+    pub fn vote(
+        &self,
+        request: &VoteRequest,
+        masters: &[HostPort],
+        now: MonoTime,
+        wall: WallTime,
+    ) -> Option<Vote> {
+        self.known.vote(request, masters, now, wall)
+    }
+
+    /// The stored votes that still matter.
+    #[must_use]
+    pub fn votes(&self) -> Votes {
+        let open = self.known.open_votes();
+        open.map(|(group, vote, _)| (group.name.clone(), vote.clone()))
+            .collect()
+    }
+
+    /// The masters whose failover this sentinel leaves to the Redis Sentinels.
+    #[must_use]
+    pub fn abstentions(&self, now: MonoTime) -> BTreeSet<MasterName> {
+        self.known.abstentions(now)
     }
 
     /// Whether a merge needs [`Input::Roles`].

@@ -32,6 +32,30 @@ pub(super) fn unjoined(known: &Knowledge, out: &mut Output<'_>) {
             out.reasons.insert(Some(name), reason);
         }
     }
+    note_migration(known, out);
+}
+
+/// While Redis Sentinels run, having too few of ours is no fault, and the remedy is the migration's next step.
+fn note_migration(known: &Knowledge, out: &mut Output<'_>) {
+    let all_are_redis = |addresses: &[HostPort]| addresses.iter().all(|at| known.is_redis_sentinel(None, at));
+    for (name, _) in known.hellos.redis_sentinel_epochs() {
+        let key = Some(name.clone());
+        let is_migrating = match out.reasons.get(&key).or(out.reasons.get(&None)) {
+            Some(Reason::Alone { .. } | Reason::TooFewSentinels { .. }) => true,
+            Some(Reason::OtherCluster { cluster_id: None }) => known.voted(out.now).contains(name),
+            Some(Reason::WaitsForExpected(missing)) => all_are_redis(missing),
+            Some(Reason::NoMajorityOfSentinels {
+                unreachable,
+                expected,
+                ..
+            }) => unreachable.is_empty() && expected.is_empty(),
+            _ => false,
+        };
+        if is_migrating {
+            let sentinels = known.hellos.redis_sentinels(name).into_values();
+            out.reasons.insert(key, Reason::Migrating(sentinels.collect()));
+        }
+    }
 }
 
 pub(super) fn member(known: &Knowledge, out: &mut Output<'_>) {
@@ -65,6 +89,7 @@ pub(super) fn member(known: &Knowledge, out: &mut Output<'_>) {
             out.reasons.entry(key).or_insert(Reason::AskRaftLeader(address));
         }
     }
+    note_migration(known, out);
 }
 
 /// A warning for each new kind of network or disk trouble. All members log it, because a stalled one's log may be on the same disk.

@@ -9,6 +9,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 
 use super::admission::Refusals;
 use super::hellos::Hellos;
+use super::migration::Migration;
 use super::mutants::Mutants;
 use super::peers::Peers;
 use super::recovery::{Processes, Roles};
@@ -46,6 +47,7 @@ pub(super) struct Knowledge {
     pub(super) processes: Processes,
     pub(super) peers: Peers,
     pub(super) hellos: Hellos,
+    pub(super) migration: Migration,
     pub(super) refusals: Refusals,
     pub(super) measured: Arc<Measurements>,
     /// The address of another process with our key, and when it was last seen. This node does nothing meanwhile.
@@ -76,6 +78,7 @@ impl Knowledge {
             processes: Processes::default(),
             peers: Peers::default(),
             hellos: Hellos::default(),
+            migration: Migration::default(),
             refusals: Refusals::default(),
             measured: Arc::default(),
             key_conflict: None,

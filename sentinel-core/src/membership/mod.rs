@@ -38,6 +38,7 @@ mod knowledge;
 mod leadership;
 pub mod liveness;
 mod merge;
+mod migration;
 mod mutants;
 mod offer;
 mod output;
@@ -57,6 +58,7 @@ mod types;
 
 pub use self::core::MembershipCore;
 pub use admission::raft_sender_id;
+pub use migration::{Vote, VoteRequest, Votes};
 pub use mutants::Mutant;
 pub use offer::Offer;
 pub use pace::{TickDelay, status_delay_ms};

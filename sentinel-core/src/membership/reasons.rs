@@ -93,6 +93,8 @@ pub enum Reason {
         /// The number of Redis Sentinels.
         redis_sentinels: usize,
     },
+    /// Redis Sentinels, at these addresses, are still at least half of the master's sentinels.
+    Migrating(Vec<HostPort>),
     /// Another cluster monitors the master.
     OtherCluster {
         /// Its ID, if it is connected.
@@ -226,6 +228,7 @@ impl fmt::Display for Reason {
                 write!(f, "{voters} voter(s), the quorum is {odown_quorum}: new members are joining")
             }
             Self::NoMajorityOfSentinels { .. } => f.write_str(&self.describe_missing_sentinels()),
+            Self::Migrating(at) => write!(f, "continue the migration: stop one of the Redis Sentinels ({}), and run sentinel-node with its file", list(at)),
             Self::OtherCluster { cluster_id: Some(cluster_id) } => write!(f, "another sentinel cluster ({cluster_id:016x}) monitors it; the two will merge"),
             Self::OtherCluster { cluster_id: None } => f.write_str(
                 "another sentinel cluster publishes hello messages but is unreachable: open the ports between the sentinels, and give them the same requirepass",

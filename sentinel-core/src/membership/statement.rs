@@ -41,6 +41,7 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, MasterState
         .values()
         .filter(|own| !raft.state.groups.contains_key(&own.name));
     let groups = raft.state.groups.values().chain(not_imported);
+    let voted = known.voted(now);
     groups
         .map(|group| {
             let name = &group.name;
@@ -61,7 +62,9 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, MasterState
                     .get(name)
                     .is_some_and(|masters| masters.contains(&group.address)),
                 hears_own_hellos: !enabled && known.hears_itself(name, now),
-                hears_other_cluster: others().any(|(_, sender)| sender.is_enabled),
+                // Redis Sentinels that have this sentinel's vote count as a cluster that manages the master.
+                hears_other_cluster: others().any(|(_, sender)| sender.is_enabled)
+                    || !enabled && voted.contains(name),
                 hears_other_sentinels: !enabled && hellos.hears_anybody(name, RECENT_MS, now),
                 knows_unjoined: of_unjoined.contains(name) || others().any(|(_, sender)| !sender.is_enabled),
                 redis_sentinels: hellos.redis_sentinels(name),

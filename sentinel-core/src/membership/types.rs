@@ -245,6 +245,8 @@ pub enum Input {
     DuplicateKey(HostPort),
     /// The members' measured round-trip times and disk latencies.
     Measured(Arc<crate::observe::infrastructure::Measurements>),
+    /// These votes for Redis Sentinels are on disk.
+    Voted(super::Votes),
     /// An operator's request.
     Operator(Request),
 }

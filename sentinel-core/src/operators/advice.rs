@@ -25,7 +25,7 @@ impl Stage {
 
 impl Obstacle {
     /// Every [`Self::name`] that the `Delayed` variant can have.
-    pub const DELAY_NAMES: [&str; 16] = [
+    pub const DELAY_NAMES: [&str; 17] = [
         "replica-witness",
         "no-good-replica",
         "reports",
@@ -42,6 +42,7 @@ impl Obstacle {
         "serves-again",
         "auto-failover-off",
         "downtime",
+        "redis-sentinels",
     ];
 
     /// The machine-readable name.
@@ -68,6 +69,7 @@ impl Obstacle {
                 Delay::Awaiting(_) | Delay::AwaitingElsewhere => "awaiting-data",
                 Delay::AnotherMaster(_) => "another-master",
                 Delay::ServesAgain => "serves-again",
+                Delay::RedisSentinels => "redis-sentinels",
                 Delay::Manual => "auto-failover-off",
                 Delay::MasterInDowntime | Delay::ReplicaInDowntime(_) => "downtime",
             },
@@ -139,6 +141,9 @@ fn remedy_of_delay(delay: &Delay, master: &MasterName) -> String {
             "wait for the retry. 'sentinelctl timeline {master}' shows how the attempt ended, and the sentinels' logs show \
              any command that a server refused"
         ),
+        Delay::RedisSentinels => {
+            "finish the migration, or its rollback. If nothing happens, read their logs".to_owned()
+        }
         Delay::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
         Delay::NotEnabled(why) => remedy_of_disabled_reason(*why, master),
         Delay::Awaiting(_) | Delay::AwaitingElsewhere => format!(
@@ -228,10 +233,10 @@ impl Explanation {
         let state = match self.stage {
             Stage::Healthy => format!("{master} ({address}) is healthy."),
             Stage::Parked => format!("{master} ({address}) is parked: it is read-only."),
+            Stage::Suspect if self.agreeing == 0 => format!("{master} ({address}) does not answer."),
             Stage::Suspect => format!(
                 "{master} ({address}) is down according to {} of the {} sentinels that must agree.",
-                self.agreeing.max(1),
-                self.odown_quorum
+                self.agreeing, self.odown_quorum
             ),
             Stage::Down => format!("{master} ({address}) is down."),
             Stage::FailingOver => format!("{master} ({address}) is being replaced."),
@@ -270,6 +275,16 @@ impl Explanation {
             0..1_000 => format!(" (for at most {ms} ms)"),
             _ => format!(" (for at most {} s)", ms.div_ceil(1_000)),
         });
+        // The master has died, as far as the reader knows, although too few sentinels agree so far.
+        if self.stage == Stage::Suspect {
+            return match (&self.obstacle, &self.forecast.target) {
+                (Some(obstacle), _) => format!("No failover is possible: {}{end}.", obstacle.text()),
+                (None, Some(target)) => {
+                    format!("{target} takes its place once enough sentinels find it down.")
+                }
+                (None, None) => "It is replaced once enough sentinels find it down.".to_owned(),
+            };
+        }
         match (&self.obstacle, is_down) {
             (Some(obstacle), true) => format!("No failover is possible: {}{end}.", obstacle.text()),
             (Some(obstacle), false) => format!(

@@ -9,5 +9,5 @@ mod why;
 pub mod write_fence;
 
 pub use advice::{loss_text, refusal_text};
-pub use server_notes::{SECOND_MASTER, ServerNote};
+pub use server_notes::{SECOND_MASTER, SYNC_LOOP, ServerNote};
 pub use why::{Explanation, Forecast, Obstacle, Stage};

@@ -10,6 +10,7 @@ use crate::decide::data::selection::better_than_master;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::GroupObservations;
 use crate::model::instance::ReplicationLink;
+use crate::observe::preflight::Finding;
 use crate::time::MonoTime;
 
 /// A problem with one server.
@@ -43,25 +44,40 @@ enum NoteKind {
     Isolated,
     /// A replica that cannot connect to a running master.
     LinkDown,
+    /// A replica that is not linked, while the master has begun this many full syncs in a row.
+    SyncLoop(u32),
 }
 
 /// The name of the note about a second master, which may be taking the group's writes.
 pub const SECOND_MASTER: &str = "second-master";
 
+/// The name of the note about a replica that never finishes its sync, and so falls further behind.
+pub const SYNC_LOOP: &str = "sync-loop";
+
 /// How long a link must be down to be reported. A replica tries to connect once a second.
 const LINK_DOWN_MS: u64 = 5_000;
 
-fn is_link_down(group: &Group, observations: &GroupObservations, server: &HostPort, now: MonoTime) -> bool {
-    let facts = observations.instances.get(server).filter(|facts| facts.connected);
-    facts
-        .and_then(|facts| facts.report.as_ref())
-        .is_some_and(|report| {
-            let down_ms = report.link_down_ms.unwrap_or(now.ms_since(report.role_since));
-            report.follows.as_ref() == Some(&group.address)
-                && report.link == ReplicationLink::Down
-                && !report.awaits_sync
-                && down_ms >= LINK_DOWN_MS
-        })
+fn link_trouble(
+    group: &Group,
+    observations: &GroupObservations,
+    server: &HostPort,
+    now: MonoTime,
+) -> Option<NoteKind> {
+    let facts = observations
+        .instances
+        .get(server)
+        .filter(|facts| facts.connected)?;
+    let report = facts.report.as_ref().filter(|report| {
+        report.follows.as_ref() == Some(&group.address) && report.link != ReplicationLink::Up
+    })?;
+    let master = observations.instances.get(&group.address);
+    let full_syncs = master.and_then(|master| master.snapshot.as_ref()?.memory.full_syncs.as_ref());
+    let looping = full_syncs.and_then(|syncs| syncs.looping(group.replicas.len()));
+    let down_ms = report.link_down_ms.unwrap_or(now.ms_since(report.role_since));
+    let is_down = report.link == ReplicationLink::Down && !report.awaits_sync && down_ms >= LINK_DOWN_MS;
+    looping
+        .map(NoteKind::SyncLoop)
+        .or(is_down.then_some(NoteKind::LinkDown))
 }
 
 pub(super) fn server_notes(
@@ -123,13 +139,12 @@ pub(super) fn server_notes(
             None => NoteKind::ForeignMaster,
         },
     });
-    let unlinked = group
-        .replicas
-        .keys()
-        .filter(|server| view.is_master(&group.address) && is_link_down(group, observations, server, now));
-    let unlinked = unlinked.map(|server| ServerNote {
-        server: server.clone(),
-        kind: NoteKind::LinkDown,
+    let unlinked = group.replicas.keys().filter(|_| view.is_master(&group.address));
+    let unlinked = unlinked.filter_map(|server| {
+        Some(ServerNote {
+            server: server.clone(),
+            kind: link_trouble(group, observations, server, now)?,
+        })
     });
     isolated
         .into_iter()
@@ -142,6 +157,14 @@ pub(super) fn server_notes(
 }
 
 impl ServerNote {
+    /// What `check` says about it. The write fence reports an isolated master itself.
+    #[must_use]
+    pub fn finding(&self, master: &MasterName) -> Option<Finding> {
+        let why = "it takes no part in a failover, and may lack writes that the others have";
+        (self.kind != NoteKind::Isolated)
+            .then(|| Finding::new(self.name(), &self.server, self.text(), why, self.remedy(master)))
+    }
+
     /// The machine-readable name: that of the matching event, if there is one, without its `+`.
     #[must_use]
     pub fn name(&self) -> &'static str {
@@ -153,6 +176,7 @@ impl ServerNote {
             NoteKind::SecondMaster => SECOND_MASTER,
             NoteKind::Isolated => "isolated-master",
             NoteKind::LinkDown => "link-down",
+            NoteKind::SyncLoop(_) => SYNC_LOOP,
         }
     }
 
@@ -175,6 +199,9 @@ impl ServerNote {
                 )
             }
             NoteKind::LinkDown => format!("{server} cannot connect to the master"),
+            NoteKind::SyncLoop(count) => format!(
+                "{server} repeats its full sync: the master has begun {count} in a row, because the writes during each overflow its client-output-buffer-limit"
+            ),
             NoteKind::SecondMaster => format!(
                 "{server} is a second master: it was replaced, and is not demoted because its data has none of this group's history"
             ),
@@ -218,6 +245,9 @@ impl ServerNote {
                 "check that it has loaded its own files, and start it through boot-role".to_owned()
             }
             NoteKind::LinkDown => "check its masterauth and masteruser, and its log".to_owned(),
+            NoteKind::SyncLoop(_) => {
+                "raise the limit on all servers to hold the writes of one sync, for example CONFIG SET client-output-buffer-limit \"replica 1gb 0 0\"".to_owned()
+            }
             NoteKind::SecondMaster => {
                 "if it is the old master with an old file, send it REPLICAOF with the master's address. If it belongs to another \
                  deployment, move it to another address"

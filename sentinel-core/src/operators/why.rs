@@ -24,6 +24,7 @@ use crate::decide::groups::Delay;
 use crate::decide::groups::GroupObservations;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::candidates::SelectionRound;
+use crate::decide::quorum::is_left_to_them;
 use crate::decide::quorum::open::{self, REPORT_WAIT_MS, Sentinels};
 use crate::model::durability::Blocker;
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
@@ -33,11 +34,11 @@ use crate::time::MonoTime;
 /// The state of a master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// No sentinel reports it down.
+    /// It answers, and no sentinel reports it down.
     Healthy,
     /// It answers, and takes no writes (`data-park`).
     Parked,
-    /// Some sentinels report it down, but it is not ODOWN.
+    /// It does not answer, or some sentinels report it down, but it is not ODOWN.
     Suspect,
     /// Objectively down.
     Down,
@@ -88,6 +89,9 @@ pub struct Forecast {
     pub switch_ms: Option<u64>,
 }
 
+/// A master that leaves a probe unanswered for this long is not called healthy.
+const SILENT_MS: u64 = 2_000;
+
 /// A failover that has not switched the master after this long is reported as stalled.
 const STALLED_MS: u64 = 5_000;
 
@@ -125,6 +129,8 @@ pub struct Explanation {
     pub forecast: Forecast,
     /// Other problems that need an operator's attention.
     pub server_notes: Vec<ServerNote>,
+    /// A linked replica that can be promoted, and has a better `replica-priority` than the healthy master.
+    pub preferred: Option<HostPort>,
     /// The state of `durability sync`; `None` for an `async` master.
     pub sync_health: Option<crate::decide::quorum::sync::SyncHealth>,
     /// The states of `fence-isolated-master` and `trust-aof`, unless they are off.
@@ -158,8 +164,9 @@ impl Explanation {
         if !matches!(
             self.obstacle,
             Some(
-                Obstacle::Delayed(Delay::NotEnabled(_) | Delay::Manual | Delay::MasterInDowntime)
-                    | Obstacle::Infrastructure(_)
+                Obstacle::Delayed(
+                    Delay::NotEnabled(_) | Delay::Manual | Delay::MasterInDowntime | Delay::RedisSentinels
+                ) | Obstacle::Infrastructure(_)
             )
         ) {
             (self.obstacle, self.until_ms) = (Some(Obstacle::Delayed(Delay::NoMajority)), None);
@@ -173,10 +180,12 @@ impl GroupsCore {
     pub fn explain(&self, name: &MasterName, now: MonoTime, wall: WallTime) -> Option<Explanation> {
         let group = self.state.groups.get(name)?;
         let observations = self.groups.get(name)?;
+        let master = observations.instances.get(&group.address);
         let stage = match (&group.plan, observations.odown.since()) {
             (Some(plan), _) if !matches!(plan.phase, Phase::Switched { .. }) => Stage::FailingOver,
             (_, Some(_)) => Stage::Down,
             _ if observations.opinions.values().any(|(o, _)| o.down) => Stage::Suspect,
+            _ if master.is_some_and(|facts| is_failing(facts, now)) => Stage::Suspect,
             _ if group.lineage.parked.is_some() => Stage::Parked,
             _ => Stage::Healthy,
         };
@@ -192,10 +201,7 @@ impl GroupsCore {
             .as_ref()
             .and_then(|o| self.remaining_ms(o, group, subject, (now, wall)));
         let mut forecast = forecast(group, subject, now, wall);
-        if group.options.crash_down_after_ms > 0
-            && stage < Stage::Down
-            && observations.instances.get(&group.address).is_some()
-        {
+        if group.options.crash_down_after_ms > 0 && stage < Stage::Down && master.is_some() {
             let reports_since = MonoTime(now.0.saturating_sub(MAX_OFFSET_AGE_MS));
             forecast.crash_delay = crash_delay(&observations.view(group, now, wall), reports_since);
         }
@@ -207,7 +213,6 @@ impl GroupsCore {
                 .refused
                 .retain(|refusal| refusal.reason != RefusalReason::Awaiting);
         }
-        let master = observations.instances.get(&group.address);
         Some(Explanation {
             master: name.clone(),
             address: group.address.clone(),
@@ -216,6 +221,7 @@ impl GroupsCore {
                 .is_some_and(|facts| facts.is_reachable(now, crate::deadlines::ANSWERING_MS)),
             agreeing: observations.odown.agreeing(),
             odown_quorum: group.options.odown_quorum,
+            preferred: preferred(group, observations, &forecast).filter(|_| stage == Stage::Healthy),
             forecast,
             obstacle,
             until_ms,
@@ -291,6 +297,9 @@ impl GroupsCore {
         };
         if let Some(obstacle) = trouble
             .or_else(|| Obstacle::committed(&self.state, group, wall))
+            .or_else(|| {
+                is_left_to_them(self, group, now, wall).then_some(Obstacle::Delayed(Delay::RedisSentinels))
+            })
             .or(uncommitted)
         {
             return Some(obstacle);
@@ -381,10 +390,47 @@ impl GroupsCore {
             | Delay::NoGoodReplica
             | Delay::NoMajority
             | Delay::Manual
+            | Delay::RedisSentinels
             | Delay::NotEnabled(_)
             | Delay::ServesAgain => None,
         }
     }
+}
+
+/// Whether the master has crashed or is silent, although `down-after-milliseconds` may not have passed.
+fn is_failing(master: &InstanceFacts, now: MonoTime) -> bool {
+    let limit_ms = SILENT_MS.saturating_add(master.round_trip_ms);
+    master.sdown_since.is_some()
+        || master.has_crashed()
+        || master
+            .silent_since
+            .is_some_and(|since| now.ms_since(since) >= limit_ms)
+}
+
+fn preferred(group: &Group, observations: &GroupObservations, forecast: &Forecast) -> Option<HostPort> {
+    // A master with priority 0 was never meant to be one.
+    let own = Some(observations.master_priority(group)?)
+        .filter(|own| *own > 0)
+        .unwrap_or(u32::MAX);
+    let others = forecast
+        .refused
+        .iter()
+        .filter(|refusal| refusal.reason == RefusalReason::RankedLower);
+    let candidates = forecast
+        .target
+        .iter()
+        .chain(others.map(|refusal| &refusal.replica));
+    candidates
+        .filter_map(|replica| observations.instances.get(replica))
+        .filter(|facts| {
+            facts.priority < own
+                && facts
+                    .report
+                    .as_ref()
+                    .is_some_and(|r| r.link == ReplicationLink::Up)
+        })
+        .min_by_key(|facts| facts.priority)
+        .map(|facts| facts.address.clone())
 }
 
 /// The observations as they would be if the master had just crashed, and the replicas had reported that.

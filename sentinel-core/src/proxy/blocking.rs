@@ -15,6 +15,8 @@ pub(super) enum Timeout {
     Last,
     /// In milliseconds, after `BLOCK`.
     Stream,
+    /// The proxy does not know where, so the timeout starts again after a move.
+    Unknown,
 }
 
 #[derive(Debug)]
@@ -40,13 +42,14 @@ pub(super) enum Parsed {
 
 impl Blocking {
     pub(super) fn parse(name: &[u8], arguments: Words, timeout: Timeout, now: MonoTime) -> Parsed {
+        let reads_from_end = |ids: &[Vec<u8>]| ids.iter().any(|id| id == b"$" || id == b"+");
         let timeout_at = match timeout {
+            Timeout::Unknown if reads_from_end(&arguments) => return Parsed::Unrepeatable,
+            Timeout::Unknown => return Parsed::Repeatable(Self::new(name, arguments, now)),
             Timeout::First => Some(0),
             Timeout::Last => arguments.len().checked_sub(1),
             Timeout::Stream => match stream_options(&arguments) {
-                (Some(_), ids) if ids.iter().any(|id| id == b"$" || id == b"+") => {
-                    return Parsed::Unrepeatable;
-                }
+                (Some(_), ids) if reads_from_end(ids) => return Parsed::Unrepeatable,
                 (timeout_at, _) => timeout_at,
             },
         };
@@ -57,14 +60,22 @@ impl Blocking {
         let Some(value) = parse::<f64>(word).filter(|value| value.is_finite() && *value >= 0.0) else {
             return Parsed::Unrepeatable;
         };
-        Parsed::Repeatable(Box::new(Self {
+        let mut command = Self::new(name, arguments, now);
+        (command.timeout_at, command.is_in_seconds) = (timeout_at, is_in_seconds);
+        command.timeout_ms = (value * if is_in_seconds { 1_000.0 } else { 1.0 }).ceil() as u64;
+        Parsed::Repeatable(command)
+    }
+
+    /// A command that is resent unchanged.
+    fn new(name: &[u8], arguments: Words, since: MonoTime) -> Box<Self> {
+        Box::new(Self {
             name: name.to_vec(),
             arguments,
-            timeout_at,
-            is_in_seconds,
-            timeout_ms: (value * if is_in_seconds { 1_000.0 } else { 1.0 }).ceil() as u64,
-            since: now,
-        }))
+            timeout_at: 0,
+            is_in_seconds: false,
+            timeout_ms: 0,
+            since,
+        })
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -1,11 +1,13 @@
 //! Classifies the commands that affect whether the proxy can move a connection to another server, and the replies to expect.
 
 use super::blocking::{Blocking, Timeout};
+use super::cursors::Tagger;
 use super::scripts::Script;
 use super::settings::{Settings, Slot};
+use super::stateless::is_stateless;
 use super::{Reason, Words, is, parse};
 
-/// The maximum number of bytes that are buffered for a script, and for any other command.
+/// The maximum number of bytes that are buffered for a script or a scan, and for any other command.
 const SCRIPT_BYTES: usize = 1 << 20;
 const COMMAND_BYTES: usize = 64 << 10;
 /// `CLIENT` subcommands that leave nothing behind on the connection.
@@ -26,6 +28,8 @@ const STATELESS: [&str; 10] = [
 pub(super) enum Command {
     #[default]
     Other,
+    /// It may block, or leave state on the connection.
+    Unfamiliar,
     Multi,
     /// `EXEC` or `DISCARD`.
     End,
@@ -43,7 +47,7 @@ pub(super) enum Command {
     Script,
     Blocking(Timeout),
     Wait,
-    /// Holds the number of arguments up to and including the cursor.
+    /// Holds the index of the cursor among the arguments.
     Scan(usize),
     /// From here on, replies cannot be counted.
     Uncounted(Reason),
@@ -72,14 +76,16 @@ impl Command {
             }
             b"BLMPOP" | b"BZMPOP" => Self::Blocking(Timeout::First),
             b"XREAD" | b"XREADGROUP" => Self::Blocking(Timeout::Stream),
+            b"BLMOVEM" | b"BZMOVE" | b"TS.READ" => Self::Blocking(Timeout::Unknown),
             b"WAIT" | b"WAITAOF" => Self::Wait,
-            b"SCAN" => Self::Scan(1),
-            b"HSCAN" | b"SSCAN" | b"ZSCAN" => Self::Scan(2),
+            b"SCAN" => Self::Scan(0),
+            b"HSCAN" | b"SSCAN" | b"ZSCAN" => Self::Scan(1),
             b"SUBSCRIBE" | b"PSUBSCRIBE" | b"SSUBSCRIBE" | b"UNSUBSCRIBE" | b"PUNSUBSCRIBE"
             | b"SUNSUBSCRIBE" => Self::Uncounted(Reason::Subscriber),
             b"MONITOR" | b"SYNC" | b"PSYNC" | b"REPLCONF" => Self::Uncounted(Reason::Unsupported),
             b"QUIT" => Self::Quit,
-            _ => Self::Other,
+            _ if is_stateless(name) => Self::Other,
+            _ => Self::Unfamiliar,
         }
     }
 
@@ -93,8 +99,7 @@ impl Command {
             | Self::Client
             | Self::Blocking(_) => Some((usize::MAX, COMMAND_BYTES)),
             Self::Eval | Self::EvalSha => Some((1, SCRIPT_BYTES)),
-            Self::Script => Some((usize::MAX, SCRIPT_BYTES)),
-            Self::Scan(count) => Some((count, COMMAND_BYTES)),
+            Self::Script | Self::Scan(_) => Some((usize::MAX, SCRIPT_BYTES)),
             _ => None,
         }
     }
@@ -113,8 +118,10 @@ pub(super) enum Expected {
     Restored,
     Setting(Settings),
     Reset,
-    /// The request should end a transaction or a watch.
-    Ended,
+    /// The request should end a transaction or a watch. Holds what tags the cursors of the transaction's scans.
+    Ended(Option<Box<Tagger>>),
+    /// The reply to a command that may block. If it succeeds, the connection cannot move.
+    Unfamiliar,
     /// If the request succeeds, the connection cannot move. Holds the target of a tracking redirect, if any.
     Pins(Reason, Option<u64>),
     /// The connection cannot move, whatever the reply.
@@ -133,8 +140,8 @@ pub(super) enum Expected {
     /// The reply to the `CLIENT ID` that follows an interrupted command. Redis 6.2 and 7.0 report a paused command as interrupted
     /// and still run it. In that case its reply arrives first.
     Marker(Box<Blocking>),
-    /// The reply to a scan, which starts with the next cursor.
-    Cursor,
+    /// This many replies to scans.
+    Cursor(u64),
     /// The reply would mislead the client, which is closed instead.
     CloseInstead(Reason),
 }

@@ -17,10 +17,11 @@ use crate::time::MonoTime;
 
 use super::blocking::{Blocking, Parsed};
 use super::commands::{Command, Expected};
+use super::cursors::{CursorTag, Queued, Tagger};
 use super::scripts::{Script, Scripts};
 use super::server::{Delivery, Server, Unblock};
 use super::settings::{History, Slot};
-use super::{Memory, Reason, encode, parse};
+use super::{Memory, Reason, Words, encode, encode_words, parse};
 
 /// A connection whose unanswered requests need more memory than this is only copied.
 const MAX_EXPECTED_BYTES: usize = 2 << 20;
@@ -30,12 +31,13 @@ const QUEUED: &[u8] = b"+QUEUED\r\n";
 #[derive(Default)]
 pub struct Connection {
     requests: RequestScanner,
-    /// The start of a request, which is not forwarded until its command is known.
+    /// The start of a request, which is not forwarded until its command is known. Or a scan's arguments, until they are complete.
     request_head: Vec<u8>,
     /// Part of the current request has been forwarded.
     is_mid_request: bool,
     command: Command,
     is_in_multi: bool,
+    queued: Queued,
     is_watching: bool,
     settings: History,
     scripts: Scripts,
@@ -78,6 +80,11 @@ impl Connection {
         self.restore_settings(to_server);
     }
 
+    /// Sets the tag of the present server's cursors.
+    pub fn tag_cursors(&mut self, tag: CursorTag) {
+        self.server.cursor_tag = tag;
+    }
+
     /// Waits until all replies have arrived, because Redis 8 drops the error of a failed login while an earlier reply is unsent.
     fn restore_settings(&mut self, to_server: &mut Vec<u8>) {
         if self.server.expected.is_empty() && std::mem::take(&mut self.server.lacks_settings) {
@@ -100,7 +107,7 @@ impl Connection {
         self.pinned
             .or(self.state_lost_by_move(memory, has_scripts))
             .is_none()
-            && self.server.cursor.is_none()
+            && !self.server.is_scanning
             && self.scripts.unloadable(memory).next().is_none()
     }
 
@@ -154,7 +161,7 @@ impl Connection {
             Some(Expected::Blocked(command)) => {
                 command.is_none() || self.server.is_unblock_refused || self.server.client_id.is_none()
             }
-            _ => false,
+            other => matches!(other, Some(Expected::Unfamiliar)),
         };
         !self.is_copying && !is_stuck && self.unfinished().is_some()
     }
@@ -211,15 +218,20 @@ impl Connection {
             if scanned == Ok(Scanned::Named) {
                 self.begin_request(to_server);
             }
-            if !self.request_head.is_empty() {
-                to_server.extend(std::mem::take(&mut self.request_head));
+            let is_in_scan = matches!(self.command, Command::Scan(_)) && self.requests.is_keeping();
+            if is_in_scan && (scanned != Ok(Scanned::Named) || self.requests.is_inline()) {
+                self.request_head.extend_from_slice(piece);
+            } else {
+                if !self.request_head.is_empty() {
+                    to_server.extend(std::mem::take(&mut self.request_head));
+                }
+                to_server.extend_from_slice(piece);
             }
-            to_server.extend_from_slice(piece);
             self.is_mid_request = matches!(scanned, Ok(Scanned::More | Scanned::Named));
             match scanned {
                 Ok(Scanned::More) => return,
                 Ok(Scanned::Empty | Scanned::Named) => {}
-                Ok(Scanned::Complete) => self.end_request(now, memory),
+                Ok(Scanned::Complete) => self.end_request(now, memory, to_server),
                 Err(Malformed) => self.stop_counting(Reason::Unsupported),
             }
         }
@@ -285,8 +297,12 @@ impl Connection {
         }
     }
 
-    fn end_request(&mut self, now: MonoTime, memory: &Memory) {
-        match self.expectation(now, memory) {
+    fn end_request(&mut self, now: MonoTime, memory: &Memory, to_server: &mut Vec<u8>) {
+        let mut arguments = self.requests.take_arguments();
+        if let (Command::Scan(cursor_at), Some(arguments)) = (self.command, &mut arguments) {
+            self.send_scan(arguments, cursor_at, to_server);
+        }
+        match self.expectation(arguments, now, memory) {
             Ok(expected) => self.server.expect(expected),
             Err(reason) => self.stop_counting(reason),
         }
@@ -296,9 +312,21 @@ impl Connection {
     }
 
     /// What the reply to the request that has just ended will mean, or why replies can no longer be counted.
-    fn expectation(&mut self, now: MonoTime, memory: &Memory) -> Result<Expected, Reason> {
-        let (command, arguments) = (self.command, self.requests.take_arguments());
-        let before = (self.is_in_multi, self.is_watching);
+    fn expectation(
+        &mut self,
+        arguments: Option<Words>,
+        now: MonoTime,
+        memory: &Memory,
+    ) -> Result<Expected, Reason> {
+        let (command, before) = (self.command, (self.is_in_multi, self.is_watching));
+        match command {
+            Command::Multi if !self.is_in_multi => self.queued = Queued::default(),
+            Command::Multi | Command::Watch | Command::End => {}
+            _ if self.is_in_multi => self
+                .queued
+                .push(matches!(command, Command::Scan(_)) && arguments.is_some()),
+            _ => {}
+        }
         (self.is_in_multi, self.is_watching) = match command {
             Command::Multi => (true, self.is_watching),
             Command::Watch if !self.is_in_multi => (false, true),
@@ -309,7 +337,7 @@ impl Connection {
         };
         Ok(match command {
             Command::End | Command::Unwatch if before != (self.is_in_multi, self.is_watching) => {
-                Expected::Ended
+                Expected::Ended(self.queued.take())
             }
             Command::Reset => Expected::Reset,
             Command::Auth | Command::Hello | Command::Select | Command::ReadMode(_) | Command::Client => {
@@ -335,7 +363,9 @@ impl Connection {
                 }
             }
             Command::Wait => self.bound_to_server(Reason::Wait, Expected::Plain(1)),
-            Command::Scan(_) => self.expect_scan(arguments.and_then(|words| parse(words.last()?))),
+            Command::Scan(_) if arguments.is_some() => Expected::Cursor(1),
+            Command::Scan(_) => self.bound_to_server(Reason::Unsupported, Expected::Plain(1)),
+            Command::Unfamiliar => Expected::Unfamiliar,
             Command::Uncounted(reason) => return Err(reason),
             Command::Quit => {
                 self.has_sent_quit = true;
@@ -355,15 +385,14 @@ impl Connection {
         }
     }
 
-    fn expect_scan(&mut self, cursor: Option<u64>) -> Expected {
-        match cursor {
-            Some(0) => Expected::Cursor,
-            // The cursor came from this server, so the scan may continue even after a move.
-            Some(_) if cursor == self.server.cursor => {
-                self.pinned.get_or_insert(Reason::Scan);
-                Expected::Cursor
-            }
-            _ => self.bound_to_server(Reason::Scan, Expected::Cursor),
+    /// Sends what was withheld: the arguments, or a whole inline command.
+    fn send_scan(&mut self, arguments: &mut Words, cursor_at: usize, to_server: &mut Vec<u8>) {
+        if let Some(cursor) = arguments.get_mut(cursor_at) {
+            self.server.cursor_tag.remove(cursor);
+        }
+        match std::mem::take(&mut self.request_head).first() {
+            None | Some(b'$') => encode_words(arguments, to_server),
+            Some(_) => encode(self.requests.name(), arguments, to_server),
         }
     }
 
@@ -447,6 +476,11 @@ impl Connection {
             }
             _ => Delivery::Forwarded,
         };
+        self.server.tagger = match self.server.expected.front_mut().filter(|_| first != b'>') {
+            Some(Expected::Cursor(_)) => Some(Tagger::for_scan()),
+            Some(Expected::Ended(tagger)) => tagger.take(),
+            _ => None,
+        };
         Ok(())
     }
 
@@ -466,7 +500,7 @@ impl Connection {
         match expected {
             Expected::Blocked(command) => return Ok(self.end_blocking(command, &reply, to_client)),
             Expected::Restored if is_error => return Err(Reason::Restore),
-            Expected::Ended if is_error && !reply.starts_with(b"-EXECABORT") => {
+            Expected::Ended(_) if is_error && !reply.starts_with(b"-EXECABORT") => {
                 pin = Some(Reason::Transaction)
             }
             Expected::Reset if is_error => pin = Some(Reason::Transaction),
@@ -482,10 +516,7 @@ impl Connection {
             }
             _ if is_error => {}
             Expected::Marker(command) => self.interrupted = Some(command),
-            Expected::Cursor => {
-                let line = reply.split(|byte| *byte == b'\n').nth(2).unwrap_or_default();
-                self.server.cursor = parse(line.trim_ascii_end()).filter(|cursor| *cursor != 0);
-            }
+            Expected::Unfamiliar => pin = Some(Reason::Unsupported),
             Expected::Id { .. } => {
                 self.server.client_id = number_after(&reply, b":").or(self.server.client_id)
             }
@@ -507,7 +538,11 @@ impl Connection {
                 memory.flush_scripts(is_everywhere);
                 pin = (!is_everywhere).then_some(Reason::Scripts);
             }
-            Expected::Plain(_) | Expected::Restored | Expected::Ended | Expected::CloseInstead(_) => {}
+            Expected::Plain(_)
+            | Expected::Cursor(_)
+            | Expected::Restored
+            | Expected::Ended(_)
+            | Expected::CloseInstead(_) => {}
         }
         self.pinned = self.pinned.or(pin);
         Ok(false)

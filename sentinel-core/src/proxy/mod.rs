@@ -12,6 +12,7 @@
 mod blocking;
 mod commands;
 mod connection;
+mod cursors;
 mod memory;
 mod pace;
 pub mod replicas;
@@ -19,8 +20,10 @@ pub mod route;
 mod scripts;
 mod server;
 mod settings;
+mod stateless;
 
 pub use connection::Connection;
+pub use cursors::CursorTag;
 pub use memory::Memory;
 pub use pace::Pace;
 
@@ -41,8 +44,6 @@ pub enum Reason {
     Scripts,
     /// `WAIT` could succeed on a master that lacks the write.
     Wait,
-    /// A cursor is valid on one server only.
-    Scan,
     /// The new master refused one of its settings.
     Restore,
     /// It has state that the proxy does not understand, or its stream cannot be followed.
@@ -51,7 +52,7 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 9] = [
         Self::InFlight,
         Self::Transaction,
         Self::Blocked,
@@ -59,7 +60,6 @@ impl Reason {
         Self::Tracking,
         Self::Scripts,
         Self::Wait,
-        Self::Scan,
         Self::Restore,
         Self::Unsupported,
     ];
@@ -75,7 +75,6 @@ impl Reason {
             Self::Tracking => "tracking",
             Self::Scripts => "scripts",
             Self::Wait => "wait",
-            Self::Scan => "scan",
             Self::Restore => "restore",
             Self::Unsupported => "unsupported",
         }
@@ -87,7 +86,12 @@ type Words = Vec<Vec<u8>>;
 /// Appends a request.
 fn encode<T: AsRef<[u8]>>(name: &[u8], arguments: &[T], out: &mut Vec<u8>) {
     out.extend(format!("*{}\r\n", arguments.len() + 1).bytes());
-    for word in std::iter::once(name).chain(arguments.iter().map(AsRef::as_ref)) {
+    encode_words(&[name], out);
+    encode_words(arguments, out);
+}
+
+fn encode_words<T: AsRef<[u8]>>(words: &[T], out: &mut Vec<u8>) {
+    for word in words.iter().map(AsRef::as_ref) {
         out.extend(format!("${}\r\n", word.len()).bytes());
         out.extend_from_slice(word);
         out.extend_from_slice(b"\r\n");

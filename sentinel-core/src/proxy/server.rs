@@ -6,6 +6,7 @@ use sentinel_proto::resp::ReplyScanner;
 
 use super::blocking::Blocking;
 use super::commands::Expected;
+use super::cursors::{CursorTag, Tagger};
 use crate::time::MonoTime;
 
 /// This much of a reply is enough to understand it: `HELLO` has the client's ID early on.
@@ -52,8 +53,11 @@ pub(super) struct Server {
     pub(super) is_unblock_refused: bool,
     /// The command that the server has reported as interrupted, until the `CLIENT ID` marker that verifies this is sent.
     pub(super) unverified_interrupt: Option<Box<Blocking>>,
-    /// The cursor of an unfinished scan.
-    pub(super) cursor: Option<u64>,
+    pub(super) cursor_tag: CursorTag,
+    /// Set while the current reply may have cursors.
+    pub(super) tagger: Option<Box<Tagger>>,
+    /// The last scan has not finished, and would start again after a move.
+    pub(super) is_scanning: bool,
     pub(super) is_replica: bool,
     /// The client's current login and settings have yet to be sent.
     pub(super) lacks_settings: bool,
@@ -84,7 +88,9 @@ impl Server {
             }
             other => other,
         };
-        if let (Some(Expected::Plain(count)), Expected::Plain(_)) = (self.expected.back_mut(), &expected) {
+        if let (Some(Expected::Plain(count)), Expected::Plain(_))
+        | (Some(Expected::Cursor(count)), Expected::Cursor(_)) = (self.expected.back_mut(), &expected)
+        {
             *count += 1;
         } else {
             self.expected_bytes += expected.bytes();
@@ -111,19 +117,30 @@ impl Server {
             to_client.extend_from_slice(&self.reply_head);
             self.delivery = Delivery::Forwarded;
         }
-        if self.delivery != Delivery::Push && !matches!(self.expected.front(), Some(Expected::Plain(_))) {
+        if self.delivery != Delivery::Push
+            && !matches!(
+                self.expected.front(),
+                Some(Expected::Plain(_) | Expected::Cursor(_))
+            )
+        {
             self.reply_head.extend_from_slice(&piece[..piece.len().min(room)]);
         }
         let is_given = matches!(self.delivery, Delivery::Forwarded | Delivery::Push);
-        if is_given {
-            to_client.extend_from_slice(piece);
+        match &mut self.tagger {
+            Some(tagger) => tagger.pass(piece, self.cursor_tag, to_client),
+            None if is_given => to_client.extend_from_slice(piece),
+            None => {}
         }
         is_given
     }
 
-    /// Removes the oldest expectation. `None` for one of several plain ones.
+    /// Removes the oldest expectation. `None` for one of several that are only counted.
     pub(super) fn answered(&mut self, now: MonoTime) -> Option<Expected> {
-        if let Some(Expected::Plain(count @ 2..)) = self.expected.front_mut() {
+        if let Some(tagger) = self.tagger.take() {
+            self.is_scanning = tagger.is_scanning;
+        }
+        if let Some(Expected::Plain(count @ 2..) | Expected::Cursor(count @ 2..)) = self.expected.front_mut()
+        {
             *count -= 1;
             return None;
         }

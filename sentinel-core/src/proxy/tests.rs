@@ -348,7 +348,10 @@ fn stateful_commands_keep_a_connection_from_moving() {
         ("MONITOR", Some(Unsupported)),
         ("WAIT 1 0", Some(Wait)),
         ("SCAN 0, HSCAN k 0 COUNT 5", None),
-        ("ZSCAN k 17", Some(Scan)),
+        ("ZSCAN k 17", None),
+        ("HIMPORT PREPARE fields a b", Some(Unsupported)),
+        ("HIMPORT PREPARE fields a b => -ERR unknown command", None),
+        ("JSON.GET k, GEORADIUSBYMEMBER_RO k m 1 km", None),
         ("PING => >1\r\n+invalidate\r\n+PONG", Some(Tracking)),
         ("PING => |1\r\n+key\r\n+value\r\n+PONG", None),
     ] {
@@ -404,12 +407,22 @@ fn a_login_after_reset_is_restored_once_the_reset_is_answered() {
 }
 
 #[test]
-fn wait_and_a_continued_scan_close_a_connection_that_has_moved() {
-    for (line, reason) in [("WAIT 1 0", Reason::Wait), ("SCAN 17", Reason::Scan)] {
-        let mut scripted = Scripted::after("SET k v");
-        scripted.moved();
-        assert_eq!(scripted.send(&[request(line), request("INCR n")].concat()), line);
-        assert_eq!(scripted.receive(":1\r\n"), Err(reason));
+fn wait_closes_a_connection_that_has_moved() {
+    let mut scripted = Scripted::after("SET k v");
+    scripted.moved();
+    assert_eq!(
+        scripted.send(&[request("WAIT 1 0"), request("INCR n")].concat()),
+        "WAIT 1 0"
+    );
+    assert_eq!(scripted.receive(":1\r\n"), Err(Reason::Wait));
+}
+
+#[test]
+fn a_hold_does_not_wait_for_an_unfamiliar_command() {
+    for (line, is_awaited) in [("GET k", true), ("BWAIT k 0", false)] {
+        let mut scripted = Scripted::default();
+        scripted.send(&request(line));
+        assert_eq!(scripted.connection.is_draining(), is_awaited, "{line}");
     }
 }
 
@@ -419,6 +432,11 @@ fn an_interrupted_command_gets_the_rest_of_its_timeout() {
         ("BLPOP a b 4", 1_500, "BLPOP a b 2.5005"),
         ("BLMPOP 0.5 1 a LEFT", 900, "BLMPOP 0.0015 1 a LEFT"),
         ("BRPOP a 0", 900, "BRPOP a 0"),
+        (
+            "BLMOVEM a b LEFT LEFT 4 COUNT 2",
+            900,
+            "BLMOVEM a b LEFT LEFT 4 COUNT 2",
+        ),
         (
             "XREADGROUP GROUP block streams BLOCK 1000 STREAMS s >",
             400,
@@ -529,16 +547,74 @@ fn input_that_cannot_be_tracked_is_copied() {
     }
 }
 
+/// What the client receives if the replies arrive in pieces of this size.
+fn scanned(requests: &str, replies: &str, size: usize) -> String {
+    let mut scripted = Scripted::default();
+    requests
+        .split(", ")
+        .for_each(|line| drop(scripted.send(&request(line))));
+    let pieces = replies
+        .as_bytes()
+        .chunks(size)
+        .map(|piece| std::str::from_utf8(piece).unwrap());
+    pieces.map(|piece| scripted.receive(piece).unwrap().0).collect()
+}
+
 #[test]
-fn a_scan_that_begins_after_a_move_continues() {
-    let mut scripted = Scripted::after("SET k v");
-    scripted.moved();
-    for (line, next) in [("SCAN 0", 17), ("SCAN 17", 42), ("SCAN 42", 11)] {
-        scripted.send(&request(line));
-        scripted
-            .receive(&format!("*2\r\n$2\r\n{next}\r\n*0\r\n"))
-            .unwrap();
-        assert!(!scripted.connection.is_movable(&scripted.memory, true));
+fn cursors_are_tagged_in_pipelines_and_transactions() {
+    let page = |cursor: &str| {
+        format!(
+            "*2\r\n${}\r\n{cursor}\r\n*1\r\n$20\r\n*2\r\n$2\r\n17\r\n12345678\r\n",
+            cursor.len()
+        )
+    };
+    let queued = "+OK\r\n-ERR nested\r\n+QUEUED\r\n+QUEUED\r\n";
+    for (requests, replies) in [
+        ("SCAN 0, SSCAN k 0, GET k, SCAN 0", "TAGGED TAGGED PLAIN LAST"),
+        ("SCAN 0, SCAN 0", "-ERR\r\n >1\r\n+push\r\n TAGGED"),
+        (
+            "MULTI, MULTI, GET k, HSCAN k 0, EXEC, GET k",
+            "QUEUED *2\r\n PLAIN TAGGED PLAIN",
+        ),
+        ("MULTI, MULTI, GET k, HSCAN k 0, EXEC", "QUEUED *-1\r\n"),
+    ] {
+        let with = |cursor: &str| -> String {
+            let reply = |word: &str| match word {
+                "TAGGED" => page(cursor),
+                "PLAIN" => page("17"),
+                "LAST" => page("0"),
+                "QUEUED" => queued.to_owned(),
+                other => other.to_owned(),
+            };
+            replies.split(' ').map(reply).collect()
+        };
+        for size in [1, 7, 1_000] {
+            assert_eq!(
+                scanned(requests, &with("17"), size),
+                with("8589934609"),
+                "{requests}"
+            );
+        }
+    }
+}
+
+#[test]
+fn only_this_servers_cursor_continues_a_scan() {
+    for (cursor, sent) in [
+        ("8589934609", "17"),
+        ("17179869201", "0"),
+        ("17", "0"),
+        ("0", "0"),
+        ("x", "x"),
+    ] {
+        let line = format!("HSCAN key {cursor} COUNT 5");
+        for bytes in [request(&line), format!("{line}\r\n").into_bytes()] {
+            let (mut connection, mut out) = (Connection::default(), Vec::new());
+            for mut chunk in bytes.chunks(3) {
+                connection.client_sent(&mut chunk, false, MonoTime(0), &Memory::default(), &mut out);
+            }
+            assert_eq!(out, request(&format!("HSCAN key {sent} COUNT 5")));
+        }
     }
 }
 

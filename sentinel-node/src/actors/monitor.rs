@@ -418,6 +418,10 @@ pub fn instance_view(
         follows: core.followed_raw().cloned(),
         priority: facts.priority,
         offset: report.map_or(0, |r| r.offset),
+        counts_updates: facts
+            .snapshot
+            .as_ref()
+            .is_some_and(|snapshot| snapshot.is_kvrocks),
         rate: facts.snapshot.as_ref().map_or(0, |snapshot| snapshot.memory.rate),
         announced: core.announced(),
         rebooting: facts.rebooting_since.is_some(),

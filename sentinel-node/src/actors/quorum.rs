@@ -189,6 +189,7 @@ impl Quorum {
             GroupsEffect::PauseWrites(master, server, ms) => {
                 self.notify_supervisor(ToSupervisor::PauseWrites(master, server, PauseWrites(ms)));
             }
+            GroupsEffect::Event(event) if self.view.is_outdated(&event) => {}
             GroupsEffect::Event(event) => (self.ports.events)(event),
             GroupsEffect::Changed(master) => {
                 changed.insert(master);
@@ -347,7 +348,8 @@ impl Quorum {
                 delay_reason: observations.delay.as_ref().map(ToString::to_string),
                 executing: observations.executing(),
                 opinions: observations.opinions.clone(),
-                timeline: observations.timeline.clone(),
+                master_priority: (self.view.state.load().groups.get(name))
+                    .and_then(|group| observations.master_priority(group)),
                 unrelated: observations.unrelated().cloned().collect(),
                 unrecorded_replicas: observations.unrecorded_replicas().cloned().collect(),
             });

@@ -61,15 +61,8 @@ pub(super) async fn apply(
     // Nobody without the role can make this process store a body.
     admin.access.may_change(&headers, Role::Admin)?;
     let Query(ApplyQuery { dry_run, force }) = query.map_err(|rejected| bad_query(&rejected))?;
-    let text = Limited::new(body, MAX_FILE_BYTES).collect().await;
-    let text = text.map_err(|error| match error.is::<LengthLimitError>() {
-        true => too_large(),
-        false => bad_request(error.to_string()),
-    })?;
-    let declared = parse_masters(
-        &admin,
-        &crate::config::decode(&text.to_bytes()).map_err(bad_request)?,
-    )?;
+    let text = crate::config::decode(&read_body(body).await?).map_err(bad_request)?;
+    let declared = parse_masters(&admin, &text)?;
     let state = admin.context.view.state.load_full();
     let found = differences(&declared, &state);
     for batch in found.chunks(LOGINS_AT_ONCE) {
@@ -89,6 +82,15 @@ pub(super) async fn apply(
         masters: found.into_iter().map(to_declared).collect(),
         remarks: remarks(&declared, &state),
     }))
+}
+
+/// Call this only for an authorised request.
+pub(super) async fn read_body(body: Body) -> Result<bytes::Bytes, Failure> {
+    match Limited::new(body, MAX_FILE_BYTES).collect().await {
+        Ok(collected) => Ok(collected.to_bytes()),
+        Err(error) if error.is::<LengthLimitError>() => Err(too_large()),
+        Err(error) => Err(bad_request(error.to_string())),
+    }
 }
 
 /// Commits the differences in batches, and stops after the first batch with a failure.

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Json, Response};
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use sentinel_core::commit::Group;
-use sentinel_core::observe::preflight::{Observer, Surveyed, preflight, weak_protection};
+use sentinel_core::observe::preflight::{self, Observer, Surveyed, preflight, weak_protection};
 use sentinel_proto::peer::{Reachability, Targets};
 use sentinel_proto::{HostPort, NodeId};
 use serde::{Deserialize, Serialize};
@@ -184,36 +184,57 @@ async fn check_group(
     });
     let observers: Vec<Observer> = observers.collect();
     let explained = (admin.why)(Some(group.name.clone())).await.unwrap_or_default();
+    let members = context.view.members.load();
     let obstacles = explained
         .iter()
         .filter_map(|explained| explained.obstacle.as_ref());
-    let mut findings = Vec::from_iter(obstacles.map(|obstacle| Finding {
-        master: group.name.to_string(),
-        code: obstacle.name().to_owned(),
+    let mut found = Vec::from_iter(obstacles.map(|obstacle| preflight::Finding {
+        code: obstacle.name(),
         about: group.name.to_string(),
         what: obstacle.text(),
-        why: "the master would not be replaced if it failed now".to_owned(),
-        remedy: super::members::remedy(&context.view.members.load(), &group.name, obstacle),
+        why: "the master would not be replaced if it failed now",
+        remedy: super::members::remedy(&members, &group.name, obstacle),
     }));
-    let mut found = preflight(&state, group, &surveyed, &observers, context.clock.wall());
-    let safeguards = explained.iter().flat_map(|explained| &explained.safeguards);
-    found.extend(safeguards.filter_map(|safeguard| safeguard.finding(group)));
-    found.extend(
-        explained
-            .into_iter()
-            .filter_map(|explained| explained.sync_health)
-            .flat_map(|sync_health| sync_health.findings),
-    );
+    found.extend(preflight(
+        &state,
+        group,
+        &surveyed,
+        &observers,
+        context.clock.wall(),
+    ));
+    let lacks_rights = found
+        .iter()
+        .any(|finding| finding.code == preflight::OPTIONAL_RIGHTS);
+    for explained in explained {
+        let safeguards = explained.safeguards.iter();
+        let safeguards = safeguards.filter(|safeguard| !(lacks_rights && safeguard.cannot_pause()));
+        found.extend(safeguards.filter_map(|safeguard| safeguard.finding(group)));
+        found.extend(
+            explained
+                .server_notes
+                .iter()
+                .filter_map(|note| note.finding(&group.name)),
+        );
+        found.extend(
+            explained
+                .sync_health
+                .into_iter()
+                .flat_map(|health| health.findings),
+        );
+    }
     found.extend(sentinel_findings(admin, group));
-    findings.extend(found.into_iter().map(|finding| Finding {
+    if let Some(master) = members.master(&group.name) {
+        let next_step = master.reason.as_deref().filter(|_| !master.enabled);
+        preflight::note_migration(&mut found, group, master.redis_sentinels, next_step);
+    }
+    Vec::from_iter(found.into_iter().map(|finding| Finding {
         master: group.name.to_string(),
         code: finding.code.to_owned(),
         about: finding.about,
         what: finding.what,
         why: finding.why.to_owned(),
         remedy: finding.remedy,
-    }));
-    findings
+    }))
 }
 
 /// Findings about the sentinels themselves, which need no survey.
@@ -240,8 +261,24 @@ fn sentinel_findings(admin: &Admin, group: &Group) -> Vec<sentinel_core::observe
         admin.context.settings.is_open_for("sentinel|set"),
         password,
     );
+    let state = view.state.load();
+    let sentinels = state
+        .members
+        .iter()
+        .filter(|(node, _)| state.monitors(**node, &group.name));
+    let all = group
+        .servers()
+        .chain(sentinels.map(|(_, member)| &member.address));
+    let settings = &admin.context.settings;
+    let unmapped = all
+        .map(|address| view.resolver.announced(address))
+        .filter(|inside| settings.outside_port.is_some() && !settings.outside_addresses.contains_key(inside));
+    let unmapped: Vec<_> = unmapped
+        .map(|inside| preflight::no_outside_address(&inside))
+        .collect();
     warnings
         .cloned()
+        .chain(unmapped)
         .chain(no_token)
         .chain(lines)
         .chain(weak)

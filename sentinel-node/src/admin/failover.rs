@@ -1,4 +1,4 @@
-//! Handles an operator's commands for one master: failover, accept-loss, pause, resume, reset and option changes.
+//! Handles an operator's commands for one master: failover, accept-loss, pause, resume, reset, removal and option changes.
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
@@ -19,7 +19,7 @@ use sentinel_core::commit::Rejection;
 use super::failure::Failure;
 use super::model::Health;
 use super::model::Prediction;
-use super::routes::{Admin, authorized_master, change_response, to_failure};
+use super::routes::{Admin, DryRun, authorized_master, change_response, to_failure};
 
 /// Parameters of a failover. A misspelt `dry_run` must not begin one.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
@@ -112,6 +112,16 @@ pub(super) async fn failover(
 async fn predict(admin: &Admin, name: MasterName, kind: FailoverKind) -> Result<Prediction, ControlError> {
     let state = admin.context.view.state.load_full();
     let from = state.groups.get(&name).map(|group| group.address.to_string());
+    if admin.context.operations.is_master_already(&name, &kind).await? {
+        let from = from.unwrap_or_default();
+        return Ok(Prediction {
+            prediction: format!("{from} is already the master, so there is nothing to do"),
+            to: Some(from.clone()),
+            from,
+            loss_bytes: Some(0),
+            switch_ms: Some(0),
+        });
+    }
     let accepts_loss = matches!(
         kind,
         FailoverKind::To {
@@ -237,10 +247,11 @@ pub(super) async fn set(
     Extension(by): Extension<Attribution>,
     query: Result<Query<Vec<(String, String)>>, QueryRejection>,
     headers: HeaderMap,
-    body: bytes::Bytes,
+    body: axum::body::Body,
 ) -> Result<Response, Failure> {
     let master = authorized_master(&admin, &name, &headers)?;
     let Query(mut pairs) = query.map_err(|rejected| bad_query(&rejected))?;
+    let body = super::apply::read_body(body).await?;
     // Beside a query, a placeholder body such as `{}` is ignored.
     if pairs.is_empty() || body.contains(&b'=') {
         pairs.extend(form_urlencoded::parse(&body).into_owned());
@@ -287,6 +298,35 @@ pub(super) async fn reset(
     Ok(change_response(
         admin.context.operations.change(by, command).await,
     ))
+}
+
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/remove", operation_id = "orders_remove",
+    summary = "Stop monitoring a master on all sentinels",
+    description = "Needs a token with the role admin.",
+    params(("name" = String, Path), DryRun),
+    responses((status = 200, body = Health))
+)]
+pub(super) async fn remove(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Attribution>,
+    query: Result<Query<DryRun>, QueryRejection>,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    admin.access.may_change(&headers, crate::config::Role::Admin)?;
+    let master = authorized_master(&admin, &name, &headers)?;
+    let Query(DryRun { dry_run }) = query.map_err(|rejected| bad_query(&rejected))?;
+    Ok(change_response(match dry_run {
+        true => Ok(()),
+        false => {
+            admin
+                .context
+                .operations
+                .change(by, Command::Remove { master })
+                .await
+        }
+    }))
 }
 
 #[utoipa::path(

@@ -484,3 +484,10 @@ pub struct Problem {
     /// What to do about it.
     pub remedy: String,
 }
+
+impl Prediction {
+    /// Whether the named server is the master already.
+    pub(crate) fn is_nothing(&self) -> bool {
+        self.to.as_ref() == Some(&self.from) && self.switch_ms == Some(0)
+    }
+}

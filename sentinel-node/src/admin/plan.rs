@@ -1,32 +1,18 @@
 //! Converts plans, the records of failovers in the replicated state, to the JSON types of the admin API.
 
 use sentinel_core::commit::{ClosedPlan, Phase, Plan, PlanCause, State};
-use sentinel_core::decide::groups::Timeline;
 
 use super::model;
 
-/// Converts an open or finished plan, merging in the steps that this sentinel has `observed` locally.
-pub(super) fn plan(plan: &Plan, state: &State, observed: &Timeline) -> model::Plan {
-    let mut steps: Vec<_> = plan
-        .timeline
-        .iter()
-        .map(|(step, at)| (step.name(), *at))
-        .collect();
-    // Insert rather than sort: the log's order is correct even if its proposers' clocks disagree.
-    for (name, at) in observed.steps(plan.failover_epoch) {
-        let before = steps.iter().take_while(|(_, other)| *other <= at).count();
-        steps.insert(before, (name, at));
-    }
-    let started = steps.iter().map(|(_, at)| *at).min();
-    let (cause, agreeing) = match &plan.cause {
-        PlanCause::ObjectivelyDown { agreeing, .. } => ("odown", Some(*agreeing)),
-        PlanCause::Forced => ("forced", None),
-        PlanCause::Coordinated => ("coordinated", None),
-        PlanCause::Named { .. } => ("named", None),
+pub(super) fn plan(plan: &Plan, state: &State) -> model::Plan {
+    let started = plan.timeline.iter().map(|(_, at)| *at).min();
+    let agreeing = match &plan.cause {
+        PlanCause::ObjectivelyDown { agreeing, .. } => Some(*agreeing),
+        PlanCause::Forced | PlanCause::Coordinated | PlanCause::Named { .. } => None,
     };
     model::Plan {
         failover_epoch: plan.failover_epoch,
-        cause: cause.to_owned(),
+        cause: plan.cause.name().to_owned(),
         agreeing,
         failover_leader: state.members.get(&plan.failover_leader).map_or_else(
             || plan.failover_leader.to_string(),
@@ -55,19 +41,20 @@ pub(super) fn plan(plan: &Plan, state: &State, observed: &Timeline) -> model::Pl
             .collect(),
         failed: plan.failed.iter().map(ToString::to_string).collect(),
         started_at: started.map(|at| at.0),
-        timeline: steps
+        timeline: plan
+            .timeline
             .iter()
             .map(|(step, at)| model::Step {
-                step: (*step).to_owned(),
+                step: step.name().to_owned(),
                 offset_ms: started.map_or(0, |started| at.ms_since(started)),
             })
             .collect(),
     }
 }
 
-pub(super) fn closed(closed: &ClosedPlan, state: &State, observed: &Timeline) -> model::ClosedPlan {
+pub(super) fn closed(closed: &ClosedPlan, state: &State) -> model::ClosedPlan {
     model::ClosedPlan {
-        plan: plan(&closed.plan, state, observed),
+        plan: plan(&closed.plan, state),
         outcome: closed.outcome.name().to_owned(),
         loss_bound_bytes: closed.loss_bound_bytes,
     }

@@ -77,6 +77,7 @@ pub(super) fn api() -> OpenApiRouter<Admin> {
         .routes(routes!(failover::failover))
         .routes(routes!(failover::accept_loss))
         .routes(routes!(failover::reset))
+        .routes(routes!(failover::remove))
         .routes(routes!(failover::set))
         .routes(routes!(rollback::rollback))
         .routes(routes!(failover::pause))
@@ -192,7 +193,7 @@ fn redacted_uri(uri: &Uri) -> String {
     format!("{}{pairs}", uri.path())
 }
 
-/// Refuses an excessive `Content-Length` at once. Only `apply` reads a body, and it also limits one that declares no length.
+/// Refuses an excessive `Content-Length` at once. `read_body` limits one that declares no length.
 async fn reject_large_body(request: Request, next: Next) -> Response {
     let announced = request.headers().get(header::CONTENT_LENGTH);
     let length = announced.and_then(|value| value.to_str().ok()?.parse::<usize>().ok());

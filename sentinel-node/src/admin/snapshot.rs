@@ -182,7 +182,7 @@ pub(super) fn master(
             auth_pass_set: options.auth_pass.is_some(),
             all: all_options(options),
         },
-        instances: instances(reader, group),
+        instances: instances(reader, group, observations.master_priority),
         opinions: opinions(reader, group),
         set_aside: super::set_aside::attempts(&reader.state, group),
         lineage: model::Lineage {
@@ -192,15 +192,12 @@ pub(super) fn master(
             held_ms: group.lineage.held_ms,
             parked: group.lineage.parked.as_deref().map(str::to_owned),
         },
-        plan: group
-            .plan
-            .as_deref()
-            .map(|open| plan::plan(open, &reader.state, &observations.timeline)),
+        plan: group.plan.as_deref().map(|open| plan::plan(open, &reader.state)),
         history: group
             .history
             .iter()
             .rev()
-            .map(|closed| plan::closed(closed, &reader.state, &observations.timeline))
+            .map(|closed| plan::closed(closed, &reader.state))
             .collect(),
     }
 }
@@ -229,17 +226,14 @@ fn config_files(group: &Group) -> Vec<String> {
     files.into_iter().collect()
 }
 
-fn instances(reader: &Reader<'_>, group: &Group) -> Vec<model::Instance> {
+fn instances(reader: &Reader<'_>, group: &Group, priority: Option<u32>) -> Vec<model::Instance> {
     let master = reader.instance(group, &group.address);
 
     let flags = reader.master(group).summary.flags.to_string();
-    let mut all = vec![instance(
-        reader,
-        "master",
-        &group.address,
-        flags,
-        master.as_deref(),
-    )];
+    let mut all = vec![model::Instance {
+        priority,
+        ..instance(reader, "master", &group.address, flags, master.as_deref())
+    }];
     for address in group.replicas.keys() {
         let view = reader.instance(group, address);
         let flags = reader.replica(group, address).summary.flags.to_string();

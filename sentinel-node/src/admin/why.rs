@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::membership::ClusterSnapshot;
+use sentinel_core::observe::preflight::sentinels_on_master_host;
 use sentinel_core::operators::{Explanation, Stage, refusal_text};
 use sentinel_proto::MasterName;
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,9 @@ pub struct Why {
     pub opinions: Vec<model::Opinion>,
     /// Other problems that need an operator.
     pub remarks: Vec<Remark>,
+    /// A replica that can be promoted and has a better `replica-priority` than the master; null = none.
+    #[serde(default)]
+    pub preferred: Option<String>,
     /// Null for an `async` master. The remarks say why it is not healthy.
     pub durability: Option<Durability>,
     /// The states of `fence-isolated-master` and `trust-aof`, unless they are off.
@@ -83,7 +87,7 @@ pub struct Safeguard {
 /// A problem that may need an operator, such as a parked master or a protected server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Remark {
-    /// `data-parked`, `data-held`, `foreign-instance`, `link-down`, `sync-degraded`, `sync-unsuitable`, `sync-void`, `divided-sentinels` or `dependent-sentinels`.
+    /// `data-parked`, `data-held`, `foreign-instance`, `link-down`, `sync-loop`, `sync-degraded`, `sync-unsuitable`, `sync-void`, `better-priority`, `sentinels-beside-master`, `divided-sentinels` or `dependent-sentinels`.
     pub reason: String,
     /// Its address.
     pub server: String,
@@ -140,8 +144,7 @@ pub struct Refusal {
 /// Appended to the summary.
 const OVERLOADED: &str = " This sentinel gets too little CPU: detecting a hang can take 25% longer.";
 
-fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::Opinion>) -> Why {
-    let forecast = &explained.forecast;
+fn remarks(explained: &Explanation) -> Vec<Remark> {
     let remarks = explained.server_notes.iter().map(|remark| Remark {
         reason: remark.name().to_owned(),
         server: remark.server.to_string(),
@@ -158,7 +161,22 @@ fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::
             text: format!("{}: {}", finding.about, finding.what),
             remedy: finding.remedy.clone(),
         });
+    let preferred = explained.preferred.iter().map(|replica| Remark {
+        reason: "better-priority".to_owned(),
+        server: replica.to_string(),
+        text: format!("{replica} has a better replica-priority than the master"),
+        remedy: format!(
+            "to return to it, run 'sentinelctl failover {} --preferred'",
+            explained.master
+        ),
+    });
+    remarks.chain(findings).chain(preferred).collect()
+}
+
+fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::Opinion>) -> Why {
+    let (forecast, sync_health) = (&explained.forecast, explained.sync_health.as_ref());
     Why {
+        preferred: explained.preferred.as_ref().map(ToString::to_string),
         master: explained.master.to_string(),
         address: explained.address.to_string(),
         state: explained.stage.name().to_owned(),
@@ -190,7 +208,7 @@ fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::
         agreeing: explained.agreeing,
         odown_quorum: explained.odown_quorum,
         opinions,
-        remarks: remarks.chain(findings).collect(),
+        remarks: remarks(explained),
         safeguards: explained
             .safeguards
             .iter()
@@ -239,7 +257,10 @@ fn complete(admin: &Admin, explained: &[Explanation]) -> Vec<Why> {
         if members.master(&explained.master).is_some_and(|snapshot| !snapshot.enabled && snapshot.redis_sentinels > 0) {
             why.summary = format!("{name} is at {}. Redis Sentinel handles its failovers until more than half of the sentinels are migrated.", why.address);
         }
-        why.remarks.extend(members.warnings.iter().filter(|warning| warning.about == name).map(|warning| Remark {
+        let beside = group.and_then(|group| sentinels_on_master_host(&reader.state, group));
+        let beside = beside.filter(|_| why.can_fail_over);
+        let warnings = members.warnings.iter().filter(|warning| warning.about == name);
+        why.remarks.extend(warnings.chain(&beside).map(|warning| Remark {
             reason: warning.code.to_owned(),
             server: why.address.clone(),
             text: format!("{}; {}", warning.what, warning.why),

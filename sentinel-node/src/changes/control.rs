@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection};
+use sentinel_core::membership::{Vote, VoteRequest};
 use sentinel_core::operation::NoChoice;
 use sentinel_core::operators::requests::Denial;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
@@ -127,6 +128,8 @@ pub trait Control: Send + Sync + 'static {
     fn simulate(&self, failures: Vec<SimulatedFailure>);
     /// Handles a hello that a Redis Sentinel sent to this node with `PUBLISH __sentinel__:hello`.
     fn heard(&self, hello: Hello);
+    /// Answers a Redis Sentinel's request for a vote. The vote is on disk when this resolves.
+    fn vote(&self, request: VoteRequest) -> BoxFuture<'static, Option<Vote>>;
     /// Raft status as the field/value pairs of `SENTINEL RAFT STATUS`, in order.
     fn raft_status(&self) -> Vec<(&'static str, String)>;
 }

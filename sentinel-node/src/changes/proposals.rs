@@ -8,8 +8,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use raft_store::{Authority, Proposal, RaftHandle, RaftStatus};
 use sentinel_core::commit::{Attribution, Command, Rejection, State};
+use sentinel_core::membership::{Vote, VoteRequest};
 use sentinel_core::operation::FailoverRequest;
 use sentinel_core::operators::write_fence;
 use sentinel_core::reconcile::request;
@@ -50,6 +52,8 @@ pub type ForcedChoicePort = Arc<dyn Fn(FailoverRequest) -> Answer<ForcedChoice> 
 pub type SimulatePort = Arc<dyn Fn(Vec<SimulatedFailure>) + Send + Sync>;
 /// Receives hellos from Redis Sentinels.
 pub type HelloPort = Arc<dyn Fn(Hello) + Send + Sync>;
+/// Answers a Redis Sentinel's request for a vote.
+pub type VotePort = Arc<dyn Fn(VoteRequest) -> BoxFuture<'static, Option<Vote>> + Send + Sync>;
 /// Changes the cluster's membership.
 pub type MembersPort = Arc<dyn Fn(Attribution, MembersWrite) -> Answer<String> + Send + Sync>;
 
@@ -70,6 +74,8 @@ pub struct Proposals {
     pub simulate: SimulatePort,
     /// Receives hellos from Redis Sentinels.
     pub hellos: HelloPort,
+    /// Votes for Redis Sentinels.
+    pub vote: VotePort,
     /// Changes the cluster's membership.
     pub members: MembersPort,
     /// Asks the servers before `durability sync` is enabled or a replica is declared destroyed.
@@ -326,6 +332,10 @@ impl Control for Proposals {
 
     fn heard(&self, hello: Hello) {
         (self.hellos)(hello);
+    }
+
+    fn vote(&self, request: VoteRequest) -> BoxFuture<'static, Option<Vote>> {
+        (self.vote)(request)
     }
 
     fn raft_status(&self) -> Vec<(&'static str, String)> {

@@ -74,6 +74,7 @@ async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempD
         forced_choice: choosing(me, None),
         simulate: Arc::new(drop),
         hellos: Arc::new(drop),
+        vote: Arc::new(|_| Box::pin(async { None })),
         survey: Arc::new(|_| Box::pin(async { Vec::new() })),
         gone_replicas: Arc::new(|_| Box::pin(async { Vec::new() })),
         unfence: Arc::new(|_| Box::pin(async { Vec::new() })),

@@ -68,6 +68,8 @@ pub fn parse(program: &str, args: &[String]) -> Invocation {
     }
     let is_sentinelctl = program.rsplit('/').next() == Some(SENTINELCTL);
     if is_sentinelctl || begins_command(first) {
+        let is_json = args.iter().any(|arg| arg == "--json");
+        super::output::ERRORS_AS_JSON.store(is_json, std::sync::atomic::Ordering::Relaxed);
         let command = if is_sentinelctl {
             sentinelctl_definition()
         } else {

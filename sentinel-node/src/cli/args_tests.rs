@@ -94,7 +94,7 @@ fn every_command_has_a_description_and_an_example_that_takes_global_options() {
             };
             assert_eq!(
                 (
-                    cli.client.admin.as_str(),
+                    cli.client.admin[0].as_str(),
                     cli.client.token.as_deref(),
                     cli.client.json
                 ),
@@ -114,7 +114,7 @@ fn the_admin_address_may_be_a_url() {
         let Invocation::Command(cli) = of(&format!("status {words}")) else {
             panic!("{words}")
         };
-        let (target, file) = cli.client.target().unwrap();
+        let (target, file) = cli.client.target(&cli.client.admin[0]).unwrap();
         assert_eq!((target.address.as_str(), file), ("h:1", ca.map(Into::into)));
     }
 }

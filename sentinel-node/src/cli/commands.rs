@@ -72,7 +72,7 @@ enum Inspect {
     /// List the recent failovers of a master
     #[command(after_help = example("history mymaster"))]
     History(events::HistoryArgs),
-    /// Explain the current or last failover step by step
+    /// Explain a failover step by step
     #[command(after_help = example("timeline mymaster"))]
     Timeline(timeline::TimelineArgs),
     /// Show who changed what, and when
@@ -131,6 +131,9 @@ enum Configure {
     /// Apply the masters and options in a file, leaving others unchanged
     #[command(after_help = example("apply masters.conf --dry-run"))]
     Apply(apply::ApplyArgs),
+    /// Forget a master's unreachable replicas and sentinels
+    #[command(after_help = example("reset mymaster"))]
+    Reset(failover::PauseArgs),
     /// Restore a master's options to their values before an audited change
     #[command(after_help = example("rollback mymaster 42"))]
     Rollback(rollback::RollbackArgs),
@@ -150,7 +153,7 @@ enum Cluster {
     /// Bootstrap a cluster from this sentinel without waiting for others
     #[command(after_help = example("found"))]
     Found,
-    /// Permanently remove a stopped sentinel from the cluster
+    /// Permanently remove a stopped sentinel, or a master, from the cluster
     #[command(after_help = example("remove 3f2a9c1e --dry-run"))]
     Remove(members::RemoveArgs),
     /// Rebuild the cluster from this sentinel after the majority is lost for good
@@ -239,6 +242,7 @@ impl Cli {
             Command::Configure(Configure::Set(args)) => options::set(client, args),
             Command::Configure(Configure::Auto(args)) => options::auto(client, args),
             Command::Configure(Configure::Apply(args)) => apply::apply(client, args),
+            Command::Configure(Configure::Reset(args)) => failover::reset(client, args),
             Command::Configure(Configure::Rollback(args)) => rollback::rollback(client, args),
             Command::Configure(Configure::Export(args)) => recovery::export(client, args),
             Command::Configure(Configure::Token(args)) => token::token(client, args),

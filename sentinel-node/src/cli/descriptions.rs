@@ -22,7 +22,7 @@ pub(super) fn step(code: &str) -> &str {
         "switched" => "clients are told the new address",
         "closed" => "the failover ends",
         "first-write" => "the new master receives its first write",
-        "loss-counted" => "the loss is recorded",
+        "demoted" => "the old master becomes a replica",
         other => other,
     }
 }

@@ -3,20 +3,20 @@
 use std::process::ExitCode;
 
 use chrono::{DateTime, Local, NaiveDateTime, NaiveTime, TimeDelta};
-use sentinel_proto::HostPort;
 
 use crate::admin::model::{Downtime, Health, MasterSummary};
 use crate::clock::{Clock as _, SystemClock};
 
-use super::events::local_time;
+use super::events::format_time;
+use super::hosts::Servers;
 use super::http::{Client, url_encode};
 use super::output::{failed, json, print, print_message};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct DowntimeArgs {
-    /// The server, as host:port. Omit it to list all downtimes
+    /// The server as host:port, or a host for all its servers. Omit it to list all downtimes
     #[arg(requires = "until")]
-    server: Option<HostPort>,
+    server: Option<Servers>,
     /// A duration (90s, 30m, 2h, 1d) or an end (12:30, 2026-03-01T12:30); 0 ends it
     until: Option<String>,
     /// A note for other operators
@@ -42,11 +42,22 @@ pub(super) fn downtime(client: &Client, args: &DowntimeArgs) -> ExitCode {
              2026-03-01T12:30), or 0 to end the downtime"
         ));
     };
-    let (server, reason) = (url_encode(&server.to_string()), url_encode(&args.reason));
-    let path = format!("/v1/downtime?server={server}&seconds={seconds}&reason={reason}");
+    let reason = url_encode(&args.reason);
+    let done = server.find(client).and_then(|all| {
+        all.iter().try_for_each(|server| {
+            let path = format!(
+                "/v1/downtime?server={}&seconds={seconds}&reason={reason}",
+                url_encode(server)
+            );
+            client
+                .post::<Health>(&path)
+                .map(drop)
+                .map_err(|text| format!("{server}: {text}"))
+        })
+    });
     print_message(
         client,
-        client.post::<Health>(&path).map(|_| match seconds {
+        done.map(|()| match seconds {
             0 => "The downtime has ended.\n".to_owned(),
             _ => format!(
                 "Downtime set for {seconds} s. To end it early, run 'sentinelctl downtime <host:port> 0'.\n"
@@ -93,9 +104,7 @@ fn page(all: &[&Downtime]) -> String {
 
 /// Formats one downtime. `status` and `topology` use this too.
 pub(super) fn line(downtime: &Downtime) -> String {
-    let until = local_time(downtime.until);
-    // Drop the milliseconds.
-    let until = until.split('.').next().unwrap_or_default();
+    let until = format_time(downtime.until, "%Y-%m-%d %H:%M:%S%:z");
     let reason = match downtime.reason.as_str() {
         "" => String::new(),
         reason => format!(": {reason}"),

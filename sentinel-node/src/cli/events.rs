@@ -82,20 +82,18 @@ fn line(event: &Event) -> String {
 
 /// Formats Unix milliseconds as the local time of day.
 pub(super) fn time_of_day(ms: u64) -> String {
-    local_time(ms)
-        .split(' ')
-        .next_back()
-        .unwrap_or_default()
-        .to_owned()
+    format_time(ms, "%H:%M:%S%.3f")
 }
 
-/// Formats Unix milliseconds as the local date and time.
+/// Formats Unix milliseconds as the local date and time, with the offset from UTC.
 pub(super) fn local_time(ms: u64) -> String {
+    format_time(ms, "%Y-%m-%d %H:%M:%S%.3f%:z")
+}
+
+pub(super) fn format_time(ms: u64, format: &str) -> String {
     let ms = i64::try_from(ms).unwrap_or(i64::MAX);
     let at = chrono::DateTime::from_timestamp_millis(ms).unwrap_or_default();
-    at.with_timezone(&chrono::Local)
-        .format("%Y-%m-%d %H:%M:%S%.3f")
-        .to_string()
+    at.with_timezone(&chrono::Local).format(format).to_string()
 }
 
 /// Prints the failovers of a master, oldest first.

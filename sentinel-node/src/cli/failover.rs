@@ -1,4 +1,4 @@
-//! Implements `sentinelctl failover`, `accept-loss` and `pause`.
+//! Implements `sentinelctl failover`, `accept-loss`, `pause` and `reset`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use sentinel_core::commit::PlanOutcome;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::model::{ClosedPlan, Health, Master, Plan, Prediction};
+use crate::admin::why::Why;
 
 use super::http::{Client, url_encode};
 use super::output::{failed, json, print, print_message};
@@ -41,6 +42,9 @@ pub(super) struct FailoverArgs {
     /// The replica to promote, as host:port (default: the best)
     #[arg(long)]
     pub(super) to: Option<HostPort>,
+    /// Promote the replica with the best replica-priority, if that is better than the master's
+    #[arg(long, conflicts_with = "to")]
+    pub(super) preferred: bool,
     /// Also promote it if it is empty, unrelated or protected, which --to alone refuses
     #[arg(long, requires = "to")]
     pub(super) accept_loss: bool,
@@ -59,7 +63,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Prints the prediction, starts the failover and waits for it. Exits with 0 if it completed, 2 if it had another outcome
 /// or is still running, and 1 if it was refused.
 pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
+    if args.preferred {
+        return to_preferred(client, args);
+    }
     match client.post::<Prediction>(&request_path(args, true)) {
+        Ok(predicted) if predicted.is_nothing() && !args.dry_run => {
+            return print_message(client, Ok(format!("{}.\n", predicted.prediction)));
+        }
         Ok(predicted) if client.json => args.dry_run && print(&json(&predicted)),
         Ok(predicted) if args.dry_run => print(&format!("{}.\n", predicted.prediction)),
         Ok(Prediction { from, to, .. }) => print(&format!(
@@ -83,6 +93,37 @@ pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
     });
     let is_done = closed.is_some_and(|closed| closed.outcome == PlanOutcome::Done.name());
     ExitCode::from(if is_done { 0 } else { 2 })
+}
+
+fn to_preferred(client: &Client, args: &FailoverArgs) -> ExitCode {
+    let why = match client.get::<Why>(&(path(&args.master) + "/why")) {
+        Ok(why) => why,
+        Err(text) => return failed(&text),
+    };
+    match why.preferred.as_deref().and_then(|replica| replica.parse().ok()) {
+        None if why.is_healthy() && why.can_fail_over => {
+            let text = format!(
+                "No available replica has a better priority than {}, so there is nothing to do.\n",
+                why.address
+            );
+            print_message(client, Ok(text))
+        }
+        None => failed(&format!("nothing was changed. {}", why.summary)),
+        to => failover(
+            client,
+            &FailoverArgs {
+                to,
+                preferred: false,
+                ..args.clone()
+            },
+        ),
+    }
+}
+
+/// Forgets a master's unreachable replicas and sentinels.
+pub(super) fn reset(client: &Client, args: &PauseArgs) -> ExitCode {
+    let done = client.post::<Health>(&(path(&args.master) + "/reset"));
+    print_message(client, done.map(|_| format!("Reset {}.\n", args.master)))
 }
 
 /// The API path of a master.

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use super::target::Target;
 use crate::admin::model::Problem;
 use crate::config::os_text;
-use crate::deadlines::{HTTP_CONNECTION, REQUEST};
+use crate::deadlines::{CONNECT, HTTP_CONNECTION, REQUEST};
 use crate::net::dial::connect_any;
 use crate::net::stream::Stream;
 use crate::tls;
@@ -29,15 +30,17 @@ const MAX_REPLY_BYTES: usize = 64 * 1024 * 1024;
 #[derive(Clone, clap::Args)]
 #[command(next_help_heading = "Global options")]
 pub(super) struct Client {
-    /// Admin address of a sentinel, or an http:// or https:// URL, whose default ports are 80 and 443
+    /// Admin address of a sentinel, or an http:// or https:// URL, whose default ports are 80 and 443. Of several, separated
+    /// by commas, the first that answers with a majority is used
     #[arg(
         long,
         global = true,
         value_name = "HOST:PORT",
         env = "SENTINEL_ADMIN_ADDRESS",
-        default_value = "127.0.0.1:27379"
+        default_value = "127.0.0.1:27379",
+        value_delimiter = ','
     )]
-    pub(super) admin: String,
+    pub(super) admin: Vec<String>,
     /// Admin token. Prefer the environment variable: other users can see arguments
     #[arg(long, global = true, env = "SENTINEL_ADMIN_TOKEN", hide_env_values = true)]
     pub(super) token: Option<String>,
@@ -82,9 +85,9 @@ impl Client {
         self.request(Method::POST, path, "", limit)
     }
 
-    /// The admin address, and the CA file if the connection uses TLS.
-    pub(super) fn target(&self) -> Result<(Target, Option<PathBuf>), String> {
-        let mut address = Target::parse(&self.admin)?;
+    /// An admin address, and the CA file if the connection uses TLS.
+    pub(super) fn target(&self, admin: &str) -> Result<(Target, Option<PathBuf>), String> {
+        let mut address = Target::parse(admin.trim())?;
         let inline = address.ca.take();
         if !address.is_https && !self.tls && self.cacert.is_none() {
             return Ok((address, None));
@@ -118,7 +121,72 @@ impl Client {
         body: &str,
         limit: Duration,
     ) -> Result<Bytes, String> {
-        let (target, ca) = self.target()?;
+        let (head, body) = self.send_in_turn(&method, path, body, limit)?.into_parts();
+        let status = head.status;
+        if status != StatusCode::OK {
+            return Err(match serde_json::from_slice::<Problem>(&body) {
+                Ok(problem) => format!("{} ({})", problem.error, problem.remedy),
+                Err(_) => format!("{path}: HTTP status {status}"),
+            });
+        }
+        Ok(body)
+    }
+
+    /// Tries the sentinels, beginning with the last one that answered. A change is never sent twice.
+    fn send_in_turn(
+        &self,
+        method: &Method,
+        path: &str,
+        body: &str,
+        limit: Duration,
+    ) -> Result<Response<Bytes>, String> {
+        static LAST_ANSWERED: AtomicUsize = AtomicUsize::new(0);
+        let targets: Vec<_> = self
+            .admin
+            .iter()
+            .map(|admin| self.target(admin))
+            .collect::<Result<_, _>>()?;
+        let order = targets
+            .iter()
+            .enumerate()
+            .cycle()
+            .skip(LAST_ANSWERED.load(Ordering::Relaxed));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| os_text(&error))?;
+        let send = async {
+            let (mut without_majority, mut errors) = (None, Vec::new());
+            for (index, (target, ca)) in order.take(targets.len()) {
+                // A stopped process still accepts connections, so only a reply shows that a sentinel runs.
+                if targets.len() > 1 {
+                    let probe = self.build(target, &Method::GET, "/healthz", "")?;
+                    if let Err(error) = send_to_any(target, ca.clone(), &probe, CONNECT).await {
+                        errors.push(error);
+                        continue;
+                    }
+                }
+                let request = self.build(target, method, path, body)?;
+                let reply = send_to_any(target, ca.clone(), &request, limit).await?;
+                if !lacks_majority(&reply) {
+                    LAST_ANSWERED.store(index, Ordering::Relaxed);
+                    return Ok(reply);
+                }
+                without_majority.get_or_insert(reply);
+            }
+            without_majority.ok_or_else(|| errors.join("\n"))
+        };
+        let answer = runtime.block_on(send);
+        // A name lookup cannot be cancelled, and must not outlast the limit.
+        runtime.shutdown_background();
+        answer
+    }
+
+    fn build(
+        &self,
+        target: &Target,
+        method: &Method,
+        path: &str,
+        body: &str,
+    ) -> Result<Request<Full<Bytes>>, String> {
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", target.prefix))
@@ -135,26 +203,16 @@ impl Client {
             }
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
-        let request = request
+        request
             .body(Full::from(body.to_owned()))
-            .map_err(|error| format!("cannot send this request: {error}"))?;
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(|error| os_text(&error))?;
-        let answer = runtime.block_on(send_to_any(&target, ca, &request, limit));
-        // A name lookup cannot be cancelled, and must not outlast the limit.
-        runtime.shutdown_background();
-        let (head, body) = answer?.into_parts();
-        let status = head.status;
-        if status != StatusCode::OK {
-            return Err(match serde_json::from_slice::<Problem>(&body) {
-                Ok(problem) => format!("{} ({})", problem.error, problem.remedy),
-                Err(_) => format!("{path}: HTTP status {status}"),
-            });
-        }
-        Ok(body)
+            .map_err(|error| format!("cannot send this request: {error}"))
     }
+}
+
+/// A change that was answered with 503 was not applied.
+fn lacks_majority(reply: &Response<Bytes>) -> bool {
+    reply.status() == StatusCode::SERVICE_UNAVAILABLE
+        || reply.headers().contains_key(crate::admin::NO_MAJORITY_HEADER)
 }
 
 /// Tries each address of the target's host until a sentinel with a majority answers. If none does, returns the first answer.
@@ -200,10 +258,7 @@ async fn send_to_any(
             Ok(reply) => reply,
             Err(error) => return first.filter(|_| !is_change).ok_or_else(|| format!("no HTTP answer from {address}: {error}. Check that this is the admin port; with 'admin-tls yes' it needs --tls.{caveat}")),
         };
-        // A change that was answered with 503 was not applied.
-        if reply.status() != StatusCode::SERVICE_UNAVAILABLE
-            && !reply.headers().contains_key(crate::admin::NO_MAJORITY_HEADER)
-        {
+        if !lacks_majority(&reply) {
             return Ok(reply);
         }
         let earliest = first.take().unwrap_or(reply);

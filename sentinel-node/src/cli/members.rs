@@ -20,8 +20,11 @@ pub(super) struct ResumeArgs {
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct RemoveArgs {
     /// The sentinel's ID, or at least its first eight characters
-    #[arg(value_parser = id_prefix)]
-    myid: String,
+    #[arg(value_parser = id_prefix, required_unless_present = "master")]
+    myid: Option<String>,
+    /// Stop monitoring this master instead. Its servers keep their roles
+    #[arg(long, conflicts_with = "myid", value_parser = |name: &str| MasterName::new(name))]
+    master: Option<MasterName>,
     /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
@@ -91,7 +94,22 @@ fn full_id(client: &Client, prefix: &str) -> Result<String, String> {
 
 /// Shows the effect of removing a sentinel, then removes it.
 pub(super) fn remove(client: &Client, args: &RemoveArgs) -> ExitCode {
-    let path = match full_id(client, &args.myid) {
+    if let Some(master) = &args.master {
+        let path = format!(
+            "{}/remove?dry_run={}",
+            super::failover::path(master),
+            args.dry_run
+        );
+        let verb = if args.dry_run {
+            "would no longer be"
+        } else {
+            "is no longer"
+        };
+        let done = client.post::<Health>(&path);
+        return print_message(client, done.map(|_| format!("{master} {verb} monitored.\n")));
+    }
+    let myid = args.myid.as_deref().unwrap_or_default();
+    let path = match full_id(client, myid) {
         Ok(id) => format!("/v1/members/{id}/remove"),
         Err(text) => return failed(&text),
     };
@@ -107,7 +125,7 @@ pub(super) fn remove(client: &Client, args: &RemoveArgs) -> ExitCode {
         Ok(before) => before.prediction,
         Err(text) => return failed(&text),
     };
-    print(&format!("Removal of {}: {before}.\n", args.myid));
+    print(&format!("Removal of {myid}: {before}.\n"));
     if args.dry_run {
         return ExitCode::SUCCESS;
     }

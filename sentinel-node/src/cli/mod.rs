@@ -17,6 +17,7 @@ mod descriptions;
 mod downtime;
 mod events;
 mod failover;
+mod hosts;
 mod http;
 mod members;
 mod members_page;
@@ -41,4 +42,5 @@ mod why;
 
 pub use args::{Invocation, parse, version};
 pub use commands::Cli;
+pub use output::failed;
 pub use reference::markdown;

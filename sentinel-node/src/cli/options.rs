@@ -57,7 +57,10 @@ fn pair(text: &str) -> Result<(String, String), String> {
     Ok((option.to_owned(), value.to_owned()))
 }
 
-/// Sets the options, and warns if the master cannot fail over afterwards.
+/// The obstacles that an operator has asked for.
+const CHOSEN: [&str; 3] = ["auto-failover-off", "paused", "downtime"];
+
+/// Sets the options, and exits with 3 if the master cannot fail over afterwards for another reason.
 pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
     // Options go in the body: one may be a password, and URLs appear in errors and in the logs of proxies.
     let password = match args
@@ -73,36 +76,38 @@ pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
         .map(|(option, value)| format!("{}={}", url_encode(option), url_encode(value)))
         .collect();
     let path = format!("/v1/masters/{}/options", url_encode(args.master.as_str()));
-    let done = client.post_text::<Health>(&path, &(pairs.join("&") + force_parameter(args.force)));
-    print_message(
-        client,
-        done.map(|_| {
-            let why = || {
-                client
-                    .get::<Why>(&format!("/v1/masters/{}/why", url_encode(args.master.as_str())))
-                    .ok()
-            };
-            // The sentinels need a moment to store a new guarantee, and to check the servers for it.
-            let is_settling = |why: &Why| {
-                why.durability
-                    .as_ref()
-                    .is_some_and(|sync| sync.state != Level::Healthy.name())
-            };
-            let sets_durability = args
-                .options
-                .iter()
-                .any(|(option, _)| option.eq_ignore_ascii_case("durability"));
-            if sets_durability {
-                poll_for(SETTLE_TIMEOUT, || {
-                    (!why().as_ref().is_some_and(is_settling)).then_some(())
-                });
-            }
-            if let Some(obstacle) = why().as_ref().and_then(super::why::obstacle) {
-                warn(&format!("Warning: {}", obstacle.trim_end()));
-            }
-            format!("Done for {}.\n", args.master)
-        }),
-    )
+    if let Err(text) = client.post_text::<Health>(&path, &(pairs.join("&") + force_parameter(args.force))) {
+        return failed(&text);
+    }
+    let why = || {
+        client
+            .get::<Why>(&(super::failover::path(&args.master) + "/why"))
+            .ok()
+    };
+    // The sentinels need a moment to store a new guarantee, and to check the servers for it.
+    let is_settling = |why: &Why| {
+        why.durability
+            .as_ref()
+            .is_some_and(|sync| sync.state != Level::Healthy.name())
+    };
+    let mut names = args.options.iter().map(|(option, _)| option);
+    if names.any(|option| option.eq_ignore_ascii_case("durability")) {
+        poll_for(SETTLE_TIMEOUT, || {
+            (!why().as_ref().is_some_and(is_settling)).then_some(())
+        });
+    }
+    let done = print_message(client, Ok(format!("Done for {}.\n", args.master)));
+    let Some(why) = why() else {
+        return done;
+    };
+    let is_chosen = why
+        .obstacle
+        .as_ref()
+        .is_some_and(|obstacle| CHOSEN.contains(&obstacle.reason.as_str()));
+    super::why::obstacle(&why).map_or(done, |obstacle| {
+        warn(&format!("Warning: {}", obstacle.trim_end()));
+        if is_chosen { done } else { ExitCode::from(3) }
+    })
 }
 
 /// Switches automatic failovers of a master on or off.

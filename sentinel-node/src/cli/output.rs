@@ -2,8 +2,12 @@
 
 use std::io::Write as _;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::http::Client;
+
+/// Set before the arguments are parsed, so that it covers usage errors too.
+pub(super) static ERRORS_AS_JSON: AtomicBool = AtomicBool::new(false);
 
 /// Writes text for an operator to standard output. Returns false if the reader has closed it.
 pub(super) fn print(text: &str) -> bool {
@@ -41,7 +45,12 @@ pub(super) fn warn(text: &str) {
     eprintln!("{text}");
 }
 
-pub(super) fn failed(text: &str) -> ExitCode {
+/// Reports an error, and under `--json` also on standard output.
+#[must_use]
+pub fn failed(text: &str) -> ExitCode {
+    if ERRORS_AS_JSON.load(Ordering::Relaxed) {
+        print(&json(&serde_json::json!({"status": "error", "error": text})));
+    }
     warn(text);
     ExitCode::FAILURE
 }

@@ -1,5 +1,6 @@
 //! `sentinelctl drain` prepares a Redis server to be stopped, and `boot-role` prints the `replicaof` line to start it with.
 
+use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -12,6 +13,7 @@ use crate::admin::servers::{Boot, Drain};
 use crate::clock::Moment;
 use crate::deadlines::REQUEST;
 
+use super::hosts::Servers;
 use super::http::{Client, url_encode};
 use super::output::{failed, json, print};
 use super::progress::show_progress;
@@ -21,8 +23,8 @@ const PERIOD: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct DrainArgs {
-    /// The server, host:port
-    server: HostPort,
+    /// The server as host:port, or a host for all its servers
+    server: Servers,
     /// Seconds to wait in all; 0 asks once
     #[arg(long, default_value_t = 60)]
     timeout: u64,
@@ -49,46 +51,59 @@ pub(super) struct BootRoleArgs {
 /// Exits with 0 if the server may be stopped, 3 if it may but that leaves the master without a replica, 2 if it may not,
 /// and 1 if the request fails.
 pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
-    let server = url_encode(&args.server.to_string());
-    let path = format!("/v1/drain?server={server}&dry_run={}", args.dry_run);
+    let answers = match args
+        .server
+        .find(client)
+        .and_then(|all| drain_all(client, args, &all))
+    {
+        Ok(answers) => answers,
+        Err(text) => return failed(&text),
+    };
+    if client.json {
+        print(&match args.server {
+            Servers::One(_) => json(&answers.values().next()),
+            Servers::OnHost(_) => json(&answers),
+        });
+    }
+    ExitCode::from(match answers.values().all(|drain| drain.may_stop) {
+        true if answers.values().all(|drain| drain.state == Drained::Yes.name()) => 0,
+        true => 3,
+        false => 2,
+    })
+}
+
+/// Asks until every server may be stopped or the time is up, and returns the last answers.
+fn drain_all(client: &Client, args: &DrainArgs, all: &[String]) -> Result<BTreeMap<String, Drain>, String> {
     let progress = show_progress("draining");
     let began = Moment::now();
     let remaining = || Duration::from_secs(args.timeout).saturating_sub(began.elapsed());
-    let mut last: Option<Drain> = None;
-    let drain = loop {
-        let limit = if args.timeout == 0 {
-            REQUEST
-        } else {
-            remaining().min(REQUEST)
-        };
-        let (drain, printed): (Drain, _) = match (client.post_within(&path, limit), last) {
-            (Ok(drain), last) => (drain, last.map(|last| last.text)),
-            // `--timeout` ran out during the request, so report the previous answer.
-            (Err(_), Some(last)) if remaining().is_zero() => break last,
-            (Err(text), _) => return progress.suspend(|| failed(&text)),
-        };
-        if printed.as_ref() != Some(&drain.text) && !client.json {
-            progress.suspend(|| print(&format!("{}: {}\n", args.server, drain.text)));
+    // Waiting does not help if the group has no other server.
+    let is_final = |drain: &Drain| drain.may_stop || drain.state == Drained::OnlyServer.name();
+    let mut answers: BTreeMap<String, Drain> = BTreeMap::new();
+    loop {
+        for server in all {
+            let last = answers.get(server);
+            let path = format!("/v1/drain?server={}&dry_run={}", url_encode(server), args.dry_run);
+            let limit = match args.timeout {
+                0 => REQUEST,
+                _ => remaining().min(REQUEST),
+            };
+            let drain: Drain = match client.post_within(&path, limit) {
+                Ok(drain) => drain,
+                // `--timeout` ran out during the request, so report the previous answers.
+                Err(_) if last.is_some() && remaining().is_zero() => return Ok(answers),
+                Err(text) => return Err(text),
+            };
+            if last.is_none_or(|last| last.text != drain.text) && !client.json {
+                progress.suspend(|| print(&format!("{server}: {}\n", drain.text)));
+            }
+            answers.insert(server.clone(), drain);
         }
-        // Waiting does not help if the group has no other server.
-        if drain.may_stop
-            || drain.state == Drained::OnlyServer.name()
-            || args.dry_run
-            || remaining() <= PERIOD
-        {
-            break drain;
+        if answers.values().all(is_final) || args.dry_run || remaining() <= PERIOD {
+            return Ok(answers);
         }
-        last = Some(drain);
         pause(PERIOD);
-    };
-    if client.json {
-        progress.suspend(|| print(&json(&drain)));
     }
-    ExitCode::from(match (drain.may_stop, drain.state.as_str()) {
-        (true, "safe") => 0,
-        (true, _) => 3,
-        (false, _) => 2,
-    })
 }
 
 /// Exits with 0 after printing the line, 2 if the server has no role yet, and 1 if the server is unknown or the request fails.

@@ -50,6 +50,7 @@ fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
     let mut wanted = FailoverArgs {
         master: master.clone(),
         to: args.to.clone(),
+        preferred: false,
         accept_loss: false,
         coordinated: false,
         dry_run: false,
@@ -79,6 +80,10 @@ fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
             // Pin the replica that was shown, because another may rank higher by the time the operator confirms.
             wanted.to = predicted.to.as_deref().and_then(|to| to.parse().ok());
         }
+    }
+    if predicted.is_nothing() {
+        print(&format!("{}.\n", predicted.prediction));
+        return Ok(ExitCode::SUCCESS);
     }
     let (from, to) = (&predicted.from, predicted.to.as_deref());
     let to = to.unwrap_or("the best replica");

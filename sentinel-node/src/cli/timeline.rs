@@ -1,4 +1,4 @@
-//! `sentinelctl timeline` describes a master's current or last failover step by step.
+//! `sentinelctl timeline` describes one of a master's failovers step by step.
 
 use std::process::ExitCode;
 
@@ -18,6 +18,9 @@ pub(super) struct TimelineArgs {
     /// Name of the master
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     master: MasterName,
+    /// The failover's epoch, as history shows it (default: the current or last one)
+    #[arg(long = "epoch", value_name = "EPOCH")]
+    failover_epoch: Option<u64>,
 }
 
 /// Exits with 1 if the request fails.
@@ -27,7 +30,18 @@ pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
         Ok(master) => master,
         Err(text) => return failed(&text),
     };
-    let text = match (&master.plan, master.history.first()) {
+    let is_wanted = |plan: &&Plan| {
+        args.failover_epoch
+            .is_none_or(|wanted| wanted == plan.failover_epoch)
+    };
+    let closed = master.history.iter().find(|closed| is_wanted(&&closed.plan));
+    let text = match (master.plan.as_ref().filter(is_wanted), closed) {
+        (None, None) if args.failover_epoch.is_some() => {
+            return failed(&format!(
+                "no failover with that epoch is recorded: 'sentinelctl history {}' lists them",
+                args.master
+            ));
+        }
         (Some(plan), _) if client.json => json(plan),
         (None, last) if client.json => json(&last),
         (Some(plan), _) => describe(plan, None, &master.set_aside),

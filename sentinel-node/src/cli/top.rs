@@ -81,7 +81,7 @@ fn next_key() -> std::io::Result<Option<event::KeyEvent>> {
 
 fn fetch_snapshot(client: &Client) -> Result<Snapshot, String> {
     Ok(Snapshot {
-        admin: client.admin.clone(),
+        admin: client.admin.join(","),
         masters: client.get::<Vec<Why>>("/v1/why")?,
         members: client.get::<Members>("/v1/members")?,
         events: client.get::<Vec<Event>>(&format!("/v1/events?limit={EVENTS}"))?,

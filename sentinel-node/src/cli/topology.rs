@@ -61,7 +61,7 @@ pub(super) fn tree(master: &Master) -> String {
     let Some((root, replicas)) = master.instances.split_first() else {
         return out;
     };
-    out.push_str(&format!("  {}  master   {}\n", root.address, state(root).1));
+    out.push_str(&format!("  {}  master   {}\n", root.address, describe(root)));
     let mut unprinted: BTreeSet<&str> = replicas.iter().map(|server| server.address.as_str()).collect();
     let direct = |server: &&Instance| !follows_a_replica(server, replicas);
     let direct: Vec<&Instance> = replicas.iter().filter(direct).collect();
@@ -105,12 +105,17 @@ fn branches<'a>(
         } else {
             ("├─", "│  ")
         };
-        let (address, text) = (&server.address, state(server).1);
+        let (address, text) = (&server.address, describe(server));
         out.push_str(&format!("{indent}{fork} {address}  replica  {text}\n"));
         let followers = all.iter().filter(|other| other.follows.as_ref() == Some(address));
         let followers: Vec<&Instance> = followers.collect();
         branches(out, &followers, all, &format!("{indent}{below}"), unprinted);
     }
+}
+
+fn describe(server: &Instance) -> String {
+    let priority = server.priority.map(|priority| format!(", priority {priority}"));
+    state(server).1 + &priority.unwrap_or_default()
 }
 
 /// Whether the server is healthy, and a description of its state.

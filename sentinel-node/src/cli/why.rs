@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
-use sentinel_core::operators::SECOND_MASTER;
+use sentinel_core::operators::{SECOND_MASTER, SYNC_LOOP};
 
 use crate::admin::why::Why;
 
@@ -44,7 +44,10 @@ pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
             all.iter().all(|why| {
                 why.can_fail_over
                     && weak_durability(why).is_none()
-                    && why.remarks.iter().all(|remark| remark.reason != SECOND_MASTER)
+                    && why
+                        .remarks
+                        .iter()
+                        .all(|remark| ![SECOND_MASTER, SYNC_LOOP].contains(&remark.reason.as_str()))
             }),
         ))
     });
@@ -213,6 +216,7 @@ mod tests {
             odown_quorum: 2,
             opinions: Vec::new(),
             remarks: Vec::new(),
+            preferred: None,
             durability: None,
             safeguards: Vec::new(),
         }

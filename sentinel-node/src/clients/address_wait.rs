@@ -6,6 +6,7 @@ use sentinel_core::clients::address_wait::Query;
 use sentinel_proto::resp::Frame;
 
 use super::context::Context;
+use super::outside::Side;
 use crate::deadlines::CONTACT;
 use crate::views::instances::observation;
 
@@ -34,7 +35,7 @@ fn must_wait(context: &Context, query: Query<'_>) -> bool {
 }
 
 /// Waits, for a bounded time, until the switch is committed, or is held up while the old master serves.
-pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
+pub(super) async fn answer(context: &Context, side: Side, master: Option<&str>) -> Frame {
     let caught_up = async {
         while is_catching_up(context) {
             tokio::time::sleep(POLL_EVERY).await;
@@ -54,5 +55,5 @@ pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
     };
     let _ = tokio::time::timeout(CONTACT, switched).await;
     let is_fresh = context.view.freshness.is_fresh();
-    super::sentinel::discovery_reply(context, (is_fresh, &context.view.state.load()), master)
+    super::sentinel::discovery_reply(context, side, (is_fresh, &context.view.state.load()), master)
 }

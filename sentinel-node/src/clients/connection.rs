@@ -23,12 +23,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{BufferLimits, OutputLimit};
 use crate::net::stream::{Endpoint, Stream, close_after_input};
-use crate::pubsub::{Backlog, Delivery, Subscription, replayed};
+use crate::pubsub::{Backlog, Delivery, Published, Subscription, replayed};
 
 use self::reading::read;
 use super::context::Context;
 use super::deferred;
 use super::dispatch::{Action, SubscribeKind, dispatch, is_peer};
+use super::outside::Side;
 use super::pool;
 use super::session::{ReplyMode, Session};
 use super::sockets::close_tls;
@@ -92,7 +93,10 @@ pub(super) async fn serve(context: Arc<Context>, stream: Stream, addr: Endpoint,
         close: close.clone(),
     });
     context.clients.add(Arc::clone(&info));
-    let session = Session::new(id, &context.acl);
+    let mut session = Session::new(id, &context.acl);
+    if matches!(info.laddr, Endpoint::Ip(local) if Some(local.port()) == context.settings.outside_port) {
+        session.side = Side::Outside;
+    }
     let mut connection = Connection {
         decoder: RequestDecoder::new(limits(&context.settings.limits), session.is_authenticated()),
         session,
@@ -465,7 +469,16 @@ impl Connection {
             _ => None,
         };
         for event in replayed(subscription, &state, now) {
-            event.encode(pattern, self.session.protocol, &mut self.output);
+            self.write_event(&event, pattern);
+        }
+    }
+
+    fn write_event(&mut self, event: &Published, pattern: Option<&Bytes>) {
+        let Session { side, protocol, .. } = self.session;
+        if side == Side::Inside {
+            event.encode(pattern, protocol, &mut self.output);
+        } else if let Some(event) = side.addresses(&self.context).event(event) {
+            event.encode(pattern, protocol, &mut self.output);
         }
     }
 
@@ -532,7 +545,7 @@ impl Connection {
         while let Some(delivery) = next {
             self.info.backlog.take(delivery.bytes());
             let Delivery { event, pattern } = delivery;
-            event.encode(pattern.as_ref(), self.session.protocol, &mut self.output);
+            self.write_event(&event, pattern.as_ref());
             if self.output.len() >= FLUSH_BYTES {
                 break;
             }

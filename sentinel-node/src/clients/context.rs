@@ -1,5 +1,6 @@
 //! Defines the settings, counters and handles that all client connections and the admin API share.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -61,6 +62,10 @@ pub struct Settings {
     pub port: u16,
     /// Addresses of `sentinel peer` lines.
     pub peers: Vec<HostPort>,
+    /// `sentinel outside-port`.
+    pub outside_port: Option<u16>,
+    /// The `sentinel outside-address` lines.
+    pub outside_addresses: BTreeMap<HostPort, HostPort>,
     /// The listeners that INFO reports.
     pub listeners: Vec<ListenerInfo>,
     /// `dir`: where scripts run.
@@ -95,6 +100,8 @@ impl Settings {
             port: config.main_port(),
             listeners: listeners(config),
             peers: config.sentinel.peers.clone(),
+            outside_port: config.sentinel.outside_port,
+            outside_addresses: config.sentinel.outside_addresses.clone(),
             dir: config.dir.clone(),
             config_file: config.path.display().to_string(),
             replay_switch: config.sentinel.replay_switch,

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use sentinel_core::commit::{Attribution, Author, Command, GroupOptions, Rejection};
+use sentinel_core::membership::VoteRequest;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::command::{ClientFilter, ClientKind, KillFilter, TrackingRequest};
+use sentinel_proto::reply::sentinel::is_master_down;
 use sentinel_proto::reply::session::{ClientLine, client_lines, integer};
 use sentinel_proto::reply::{ErrorReply, members};
 use sentinel_proto::resp::Frame;
@@ -40,9 +42,11 @@ pub(super) enum Deferred {
     /// A starting server, whether it has data, and for how many milliseconds it has waited.
     BootRole(HostPort, Option<bool>, u64),
     /// `GET-MASTER-ADDR-BY-NAME`, or without a name `MASTERS`, during a planned failover.
-    Discover(Option<String>),
+    Discover(super::outside::Side, Option<String>),
     /// `CKQUORUM` while the cluster forms.
     CkQuorum(MasterName),
+    /// `IS-MASTER-DOWN-BY-ADDR` with a candidate, about a master that is down.
+    Vote(VoteRequest),
     /// The flag is `DRYRUN`.
     RemoveSentinel(SentinelId, bool),
     /// Rewrites the configuration file. `force` overwrites even an operator's edits.
@@ -65,7 +69,10 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
     let by = context.attribution(author);
     let (operations, mut done) = (&context.operations, Frame::OK);
     let result = match operation {
-        Deferred::Discover(name) => return super::address_wait::answer(context, name.as_deref()).await,
+        Deferred::Discover(side, name) => {
+            return super::address_wait::answer(context, side, name.as_deref()).await;
+        }
+        Deferred::Vote(request) => return vote(context, request).await,
         Deferred::CkQuorum(name) => {
             operations.await_forming(Some(&name)).await;
             return super::sentinel::ck_quorum(context, name.as_str()).unwrap_or_else(Frame::from);
@@ -316,4 +323,12 @@ fn is_kind(client: &ClientInfo, kind: ClientKind) -> bool {
 fn lines<'a>(clients: impl Iterator<Item = &'a Arc<ClientInfo>>, now: MonoTime) -> Frame {
     let lines: Vec<ClientLine> = clients.map(|client| client.line(now)).collect();
     client_lines(&lines)
+}
+
+async fn vote(context: &Context, request: sentinel_core::membership::VoteRequest) -> Frame {
+    let vote = context.control.vote(request).await;
+    is_master_down(
+        true,
+        vote.as_ref().map(|vote| (&vote.candidate, vote.failover_epoch)),
+    )
 }

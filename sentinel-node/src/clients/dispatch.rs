@@ -101,7 +101,9 @@ fn check_and_parse(context: &Context, session: &mut Session, words: &[Bytes]) ->
     if session.is_restricted() && !spec.while_subscribed() {
         return Err(ErrorReply::subscribed_context(spec.name).into());
     }
-    Ok((spec.parse)(words)?)
+    let request = (spec.parse)(words)?;
+    session.side.admit(&request)?;
+    Ok(request)
 }
 
 /// Looks up the command, applying `rename-command`. `SENTINEL PEER` always works under its original name, because
@@ -150,7 +152,7 @@ fn perform(context: &Context, session: &mut Session, request: Request, words: &[
             let renames = context.settings.renames.as_deref();
             commands::command(&request, renames.unwrap_or(&Renames::none()))
         }
-        Request::Info(sections) => info::reply(context, sections),
+        Request::Info(sections) => info::reply(context, session.side, sections),
         Request::Role => {
             let state = context.view.state.load();
             replies::role(state.groups.keys().map(|name| name.as_str()))
@@ -168,7 +170,7 @@ fn perform(context: &Context, session: &mut Session, request: Request, words: &[
         }
         Request::Shutdown => return Action::Shutdown,
         Request::Acl(request) => return acl::perform(context, session, request),
-        Request::Sentinel(request) => return sentinel::perform(context, session.id, request),
+        Request::Sentinel(request) => return sentinel::perform(context, session, request),
     };
     Action::Reply(frame)
 }

@@ -15,9 +15,10 @@ use sentinel_proto::resp::Frame;
 use crate::config::REDIS_VERSION;
 
 use super::context::Context;
+use super::outside::Side;
 use crate::views::instances::Reader;
 
-pub(super) fn reply(context: &Context, sections: InfoSections) -> Frame {
+pub(super) fn reply(context: &Context, side: Side, sections: InfoSections) -> Frame {
     let mut info = Info::default();
     if sections.server {
         info.server = server(context);
@@ -33,6 +34,13 @@ pub(super) fn reply(context: &Context, sections: InfoSections) -> Frame {
     }
     if sections.sentinel {
         info.sentinel = sentinel(context);
+    }
+    if side == Side::Outside {
+        info.server.listeners.clear();
+        info.sentinel.masters.retain_mut(|line| {
+            let outside = side.addresses(context).of(line.address.clone());
+            outside.map(|outside| line.address = outside).is_some()
+        });
     }
     info.reply(sections)
 }

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::config::BindAddress;
+use crate::config::{ADMIN_PORT_OFFSET, BindAddress};
 use crate::net::stream::{Endpoint, Stream};
 
 use super::connection;
@@ -100,9 +100,16 @@ fn open(
             Ok(listener) => bound.push(listener),
             Err(_) if address.optional => {}
             Err(reason) => {
+                let other = port
+                    .checked_sub(ADMIN_PORT_OFFSET)
+                    .filter(|_| reason.contains("in use"));
+                let hint = other.map(|other| format!(
+                    ". If a sentinel on this host has port {other}, then {port} is its default admin port: set 'admin-port' in its file, or use another port here"
+                ));
                 return Err(format!(
-                    "Could not create server TCP listening socket {}:{port}: {reason}",
-                    address.host
+                    "Could not create server TCP listening socket {}:{port}: {reason}{}",
+                    address.host,
+                    hint.unwrap_or_default()
                 ));
             }
         }
@@ -118,10 +125,14 @@ fn open(
 /// # Errors
 /// No listener is configured, an address is not local, a port is used twice, or the Unix socket cannot be created.
 pub(crate) fn check_listeners(config: &crate::config::Config) -> Result<Vec<String>, String> {
-    let mut ports: Vec<u16> = [config.port, config.tls.port]
-        .into_iter()
-        .filter(|port| *port != 0 && !config.bind.is_empty())
-        .collect();
+    let mut ports: Vec<u16> = [
+        config.port,
+        config.tls.port,
+        config.sentinel.outside_port.unwrap_or(0),
+    ]
+    .into_iter()
+    .filter(|port| *port != 0 && !config.bind.is_empty())
+    .collect();
     if ports.is_empty() && config.unixsocket.is_none() {
         return Err(
             "Configured to not listen anywhere. Set port or tls-port, and bind to an address.".to_owned(),
@@ -149,7 +160,7 @@ pub(crate) fn check_listeners(config: &crate::config::Config) -> Result<Vec<Stri
     ports.sort_unstable();
     if let Some([port, _]) = ports.windows(2).find(|pair| pair.first() == pair.last()) {
         return Err(format!(
-            "port {port} is used twice: give port, tls-port and admin-port different numbers"
+            "port {port} is used twice: give port, tls-port, outside-port and admin-port different numbers"
         ));
     }
     config.unixsocket.as_deref().map_or(Ok(Vec::new()), check_socket)

@@ -29,6 +29,7 @@ pub(crate) mod info;
 mod listen;
 mod members;
 mod open_files;
+mod outside;
 mod pause;
 mod pool;
 mod rates;

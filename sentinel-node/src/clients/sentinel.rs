@@ -7,12 +7,13 @@ use bytes::Bytes;
 use sentinel_core::clients::boot_role::{BootRole, StartingServer};
 use sentinel_core::clients::scripts::{ScriptJob, ScriptPhase};
 use sentinel_core::commit::{Command, Group};
+use sentinel_core::membership::VoteRequest;
 use sentinel_proto::command::{MonitorArgs, SentinelRequest, SimulatedFailure, SimulationReply};
 use sentinel_proto::reply::sentinel::{CachedInfo, ScriptTiming};
 use sentinel_proto::reply::session::integer;
 use sentinel_proto::reply::{ErrorReply, help, sentinel as replies};
 use sentinel_proto::resp::{Frame, parse_integer};
-use sentinel_proto::{HostPort, MasterName, glob};
+use sentinel_proto::{HostPort, MasterName, SentinelId, glob};
 
 use crate::changes::control::{MembersWrite, Write};
 use crate::views::tuning::Tuning;
@@ -24,11 +25,13 @@ use super::deferred::{self, Deferred};
 use super::dispatch::Action;
 use super::downtime;
 use super::members;
+use super::outside::Side;
+use super::session::Session;
 use crate::config::{Change, changes};
 use crate::views::instances::{Reader, may_serve_address};
 
-pub(super) fn perform(context: &Context, client: u64, request: SentinelRequest) -> Action {
-    match try_perform(context, client, request) {
+pub(super) fn perform(context: &Context, session: &Session, request: SentinelRequest) -> Action {
+    match try_perform(context, session, request) {
         Ok(action) => action,
         Err(error) => error.into(),
     }
@@ -45,13 +48,18 @@ fn find_group<'r>(reader: &'r Reader<'_>, name: &str) -> Result<&'r Arc<Group>, 
 /// Implements `READABLE`: a proxy lists the replicas that it reads from in `used`, and asks which it may use.
 fn readable(context: &Context, client: u64, name: &str, used: &[HostPort]) -> Result<Frame, ErrorReply> {
     let reader = reader(context);
-    let report = reader.readable(find_group(&reader, name)?, (client, used), context.clock.wall());
-    let replicas = report.replicas.iter().map(|(address, lag)| {
-        Frame::Array(vec![
-            Frame::bulk(address.to_string()),
-            lag.map_or(Frame::NullBulk, integer),
-        ])
-    });
+    let (report, run_ids) = reader.readable(find_group(&reader, name)?, (client, used), context.clock.wall());
+    let replicas = report
+        .replicas
+        .iter()
+        .zip(run_ids)
+        .map(|((address, lag), run_id)| {
+            Frame::Array(vec![
+                Frame::bulk(address.to_string()),
+                lag.map_or(Frame::NullBulk, integer),
+                Frame::bulk(run_id),
+            ])
+        });
     Ok(Frame::Array(vec![
         integer(report.config_epoch),
         Frame::Integer(report.has_majority.into()),
@@ -59,27 +67,41 @@ fn readable(context: &Context, client: u64, name: &str, used: &[HostPort]) -> Re
     ]))
 }
 
-fn try_perform(context: &Context, client: u64, request: SentinelRequest) -> Result<Action, ErrorReply> {
+fn master(context: &Context, side: Side, name: &str) -> Result<Frame, ErrorReply> {
+    let reader = reader(context);
+    let master = side
+        .addresses(context)
+        .master(reader.shown_master(find_group(&reader, name)?));
+    master.ok_or_else(|| ErrorReply::err("the master has no outside address: run 'sentinelctl check'"))
+}
+
+fn try_perform(context: &Context, session: &Session, request: SentinelRequest) -> Result<Action, ErrorReply> {
     use SentinelRequest as R;
+    let addresses = session.side.addresses(context);
     let frame = match request {
-        R::GetMasterAddr(name) => return Ok(discover(context, Some(&name))),
-        R::Masters => return Ok(discover(context, None)),
-        R::Master(name) => {
-            let reader = reader(context);
-            Frame::from(&reader.shown_master(find_group(&reader, &name)?))
-        }
+        R::GetMasterAddr(name) => return Ok(discover(context, session.side, Some(&name))),
+        R::Masters => return Ok(discover(context, session.side, None)),
+        R::Master(name) => master(context, session.side, &name)?,
         R::Replicas(name) => {
             let reader = reader(context);
-            let replicas = reader.replicas(&context.view.shown(find_group(&reader, &name)?));
-            Frame::Array(replicas.iter().map(Frame::from).collect())
+            let all = reader.replicas(&context.view.shown(find_group(&reader, &name)?));
+            Frame::Array(all.into_iter().filter_map(|one| addresses.replica(one)).collect())
         }
         R::Sentinels(name) => {
             let reader = reader(context);
-            let sentinels = reader.sentinels(find_group(&reader, &name)?);
-            Frame::Array(sentinels.iter().map(Frame::from).collect())
+            let all = reader.sentinels(find_group(&reader, &name)?);
+            Frame::Array(
+                all.into_iter()
+                    .filter_map(|one| addresses.sentinel(one))
+                    .collect(),
+            )
         }
         R::MyId => replies::myid(&context.view.myid),
-        R::IsMasterDown { address, .. } => is_master_down(&reader(context), &address),
+        R::IsMasterDown {
+            address,
+            current_epoch,
+            run_id,
+        } => return Ok(is_master_down(&reader(context), &address, current_epoch, run_id)),
         R::CkQuorum(name) => return ck_quorum_once_formed(context, &name),
         R::InfoCache(names) => info_cache(&reader(context), &names),
         R::PendingScripts => pending_scripts(context),
@@ -101,7 +123,7 @@ fn try_perform(context: &Context, client: u64, request: SentinelRequest) -> Resu
             waited_ms,
         } => return Ok(Action::Control(Deferred::BootRole(server, has_data, waited_ms))),
         R::Hold(name, drained) => return Ok(Action::Hold(existing(context, &name)?, drained)),
-        R::Readable(name, used) => readable(context, client, &name, &used)?,
+        R::Readable(name, used) => readable(context, session.id, &name, &used)?,
         R::Downtimes => downtime::all(&context.view.state.load(), context.clock.wall()),
         R::RaftStatus => replies::text_map(context.control.raft_status()),
         R::RaftAudit(count) => audit::latest(&context.view.state.load(), count),
@@ -126,28 +148,30 @@ fn try_perform(context: &Context, client: u64, request: SentinelRequest) -> Resu
     Ok(Action::Reply(frame))
 }
 
-fn discover(context: &Context, name: Option<&str>) -> Action {
+fn discover(context: &Context, side: Side, name: Option<&str>) -> Action {
     let (is_fresh, state) = (context.view.freshness.is_fresh(), context.view.state.load());
     match (!is_fresh && super::address_wait::is_catching_up(context))
         || sentinel_core::clients::address_wait::is_pending(&state, name)
     {
-        true => Action::Control(Deferred::Discover(name.map(str::to_owned))),
-        false => Action::Reply(discovery_reply(context, (is_fresh, &state), name)),
+        true => Action::Control(Deferred::Discover(side, name.map(str::to_owned))),
+        false => Action::Reply(discovery_reply(context, side, (is_fresh, &state), name)),
     }
 }
 
 /// The address of one master, or the list of all. `is_fresh` says whether a majority has recently confirmed the state.
 pub(super) fn discovery_reply(
     context: &Context,
+    side: Side,
     (is_fresh, state): (bool, &sentinel_core::commit::State),
     name: Option<&str>,
 ) -> Frame {
+    let addresses = side.addresses(context);
     let Some(name) = name else {
         let reader = reader(context);
         let groups = reader.monitored_groups();
         return Frame::Array(
             groups
-                .map(|group| Frame::from(&reader.shown_master(group)))
+                .filter_map(|group| addresses.master(reader.shown_master(group)))
                 .collect(),
         );
     };
@@ -157,7 +181,7 @@ pub(super) fn discovery_reply(
         .get(name)
         .map(|group| view.shown(group))
         .filter(|group| may_serve_address(view, (is_fresh, state), group, rule, || context.clock.mono()))
-        .map(|group| view.resolver.announced(&group.address));
+        .and_then(|group| addresses.of(view.resolver.announced(&group.address)));
     replies::master_address(address.as_ref())
 }
 
@@ -318,25 +342,35 @@ fn monitor(context: &Context, args: &MonitorArgs) -> Result<Deferred, ErrorReply
     Ok(Deferred::Monitor(name, address, args.odown_quorum))
 }
 
-/// Implements `IS-MASTER-DOWN-BY-ADDR` without voting or raising an epoch. The vote fields describe the running failover.
-fn is_master_down(reader: &Reader<'_>, address: &HostPort) -> Frame {
-    let found = reader
-        .state
-        .groups
-        .values()
-        .find(|group| reader.view.resolver.same(&group.address, address));
-    let Some(group) = found else {
-        return replies::is_master_down(false, None);
+/// Implements `IS-MASTER-DOWN-BY-ADDR`. Unless a vote is cast, the vote fields describe the running failover.
+fn is_master_down(reader: &Reader<'_>, address: &HostPort, asked_epoch: i64, run_id: String) -> Action {
+    let found = reader.state.groups.values().find_map(|group| {
+        let late = reader.view.late_address(group);
+        let shown = late.as_ref().map_or(&group.address, |late| &late.address);
+        let is_asked = reader.view.resolver.same(shown, address);
+        is_asked.then(|| (group, shown.clone()))
+    });
+    let Some((group, address)) = found else {
+        return Action::Reply(replies::is_master_down(false, None));
     };
     let tilt = reader.view.tilt_since.load(Ordering::Relaxed) != 0;
-    let sdown = reader
-        .instance(group, &group.address)
-        .is_some_and(|view| view.sdown_since.is_some());
+    let instance = reader.instance(group, &address);
+    let is_down = !tilt && instance.is_some_and(|view| view.sdown_since.is_some());
     let failover_leader = group.plan.as_deref().and_then(|plan| {
         let member = reader.state.members.get(&plan.failover_leader)?;
         Some((&member.myid, plan.failover_epoch))
     });
-    replies::is_master_down(sdown && !tilt, failover_leader)
+    match (SentinelId::new(run_id), u64::try_from(asked_epoch)) {
+        (Ok(candidate), Ok(failover_epoch)) if is_down && group.plan.is_none() => {
+            Action::Control(Deferred::Vote(VoteRequest {
+                master: group.name.clone(),
+                address,
+                candidate,
+                failover_epoch,
+            }))
+        }
+        _ => Action::Reply(replies::is_master_down(is_down, failover_leader)),
+    }
 }
 
 fn info_cache(reader: &Reader<'_>, names: &[String]) -> Frame {

@@ -9,6 +9,7 @@ use sentinel_proto::resp::Protocol;
 
 use crate::acl::Acl;
 
+use super::outside::Side;
 use crate::client_table::Labels;
 
 /// State of one connection that requests read and change. Owned by its task.
@@ -16,6 +17,7 @@ use crate::client_table::Labels;
 pub(crate) struct Session {
     /// CLIENT ID.
     pub(crate) id: u64,
+    pub(crate) side: Side,
     /// The ACL user, which is `default` until the client authenticates.
     pub(crate) user: Arc<User>,
     /// The ACL generation at which `user` was last refreshed.
@@ -58,6 +60,7 @@ impl Session {
         let user = Arc::clone(acl.users().default_user());
         Self {
             id,
+            side: Side::default(),
             authenticated: user.is_open(),
             user,
             acl_generation,

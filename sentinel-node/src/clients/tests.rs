@@ -8,6 +8,7 @@ use futures::FutureExt as _;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use sentinel_core::commit::{Attribution, Command, GroupOptions, State, apply};
+use sentinel_core::membership::{Vote, VoteRequest};
 use sentinel_proto::command::{CommandSpec, FailoverKind, SimulatedFailure, TABLE};
 use sentinel_proto::resp::{FrameDecoder, Limits, Protocol, encode};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId, WallTime};
@@ -50,6 +51,10 @@ impl Control for NoWrites {
     }
     fn simulate(&self, _: Vec<SimulatedFailure>) {}
     fn heard(&self, _: sentinel_proto::hello::Hello) {}
+
+    fn vote(&self, _: VoteRequest) -> futures::future::BoxFuture<'static, Option<Vote>> {
+        std::future::ready(None).boxed()
+    }
     fn raft_status(&self) -> Vec<(&'static str, String)> {
         Vec::new()
     }

@@ -48,6 +48,7 @@ pub use values::scripts::{ScriptKind, ScriptPaths};
 pub use values::secret::Secret;
 pub(crate) use values::secret::secret_lines;
 pub use values::tls::{AuthClients, KeyPair, TlsConfig};
+pub(crate) use values::types::ADMIN_PORT_OFFSET;
 pub use values::types::{
     AdminConfig, BindAddress, Config, LogLevel, MasterConfig, ProcTitle, SentinelConfig, SetAsideLimits,
     StaleReads, Supervised,

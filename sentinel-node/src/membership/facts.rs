@@ -9,7 +9,7 @@ use sentinel_core::membership::RaftFacts;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::views::view::NodeView;
-use crate::views::view::ReportedRole;
+use crate::views::view::{InstanceView, ReportedRole};
 use sentinel_core::membership::Input;
 use sentinel_core::membership::recovery::{Processes, Roles};
 
@@ -62,15 +62,34 @@ pub(super) fn raft_facts(
 pub(super) fn masters(view: &NodeView) -> BTreeMap<MasterName, Vec<HostPort>> {
     let mut masters: BTreeMap<MasterName, Vec<HostPort>> = BTreeMap::new();
     for ((name, address), cell) in view.instances.load().iter() {
-        let instance = cell.load();
-        let known = instance.connected && instance.info_at.is_some();
-        if known && matches!(instance.role, ReportedRole::Master) {
+        if is_master(&cell.load()) {
             let addresses = masters.entry(name.clone()).or_default();
             addresses.reserve_exact(1);
             addresses.push(address.clone());
         }
     }
     masters
+}
+
+/// Those of one group.
+pub(super) fn masters_of(view: &NodeView, name: &MasterName) -> Vec<HostPort> {
+    let state = view.state.load();
+    let servers = state
+        .groups
+        .get(name)
+        .into_iter()
+        .flat_map(|group| group.servers());
+    servers
+        .filter(|server| {
+            view.instance(name, server)
+                .is_some_and(|instance| is_master(&instance))
+        })
+        .cloned()
+        .collect()
+}
+
+fn is_master(instance: &InstanceView) -> bool {
+    instance.connected && instance.info_at.is_some() && instance.role == ReportedRole::Master
 }
 
 /// The servers that belong to another deployment.

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::inputs::{Inputs, Notice};
 use crate::changes::control::{ControlError, MembersWrite, attributed};
-use crate::changes::proposals::MembersPort;
+use crate::changes::proposals::{MembersPort, VotePort};
 use crate::views::view::NodeView;
 use sentinel_core::membership::recovery::{self, RecoverRefusal};
 use sentinel_core::time::MonoTime;
@@ -90,6 +90,17 @@ impl MembersHandle {
     #[must_use]
     pub fn port(self) -> MembersPort {
         Arc::new(move |by, write| Box::pin(self.clone().write(by, write)))
+    }
+
+    /// Wraps the handle as the callback for votes.
+    #[must_use]
+    pub fn vote_port(&self) -> VotePort {
+        let inputs = self.inputs.clone();
+        Arc::new(move |request| {
+            let (answer, answered) = oneshot::channel();
+            inputs.send(Notice::Vote(request, answer));
+            Box::pin(async move { answered.await.ok().flatten() })
+        })
     }
 
     async fn write(self, by: Attribution, write: MembersWrite) -> Result<String, ControlError> {

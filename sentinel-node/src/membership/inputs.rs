@@ -7,11 +7,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use sentinel_core::membership::{Dialled, Input, PeerConnected, Published};
+use sentinel_core::membership::{Dialled, Input, PeerConnected, Published, Vote, VoteRequest};
 use sentinel_proto::hello::{ClusterHello, Hello};
 use sentinel_proto::peer::{Digest, JoinAnswer, MergeMessage, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::peers::{self, PeerPorts};
 use crate::redis::hello::{HelloEvent, PublishResult};
@@ -40,6 +40,8 @@ pub(super) enum Notice {
     Merge(PublicKey, MergeMessage),
     /// An operator's request.
     Query(super::handle::Query),
+    /// A Redis Sentinel asks for a vote.
+    Vote(VoteRequest, oneshot::Sender<Option<Vote>>),
 }
 
 /// The sending end of the queue. Cheap to clone.

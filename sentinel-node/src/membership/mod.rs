@@ -21,7 +21,9 @@ mod late;
 mod merging;
 mod proposing;
 mod task;
+mod votes;
 
 pub use handle::MembersHandle;
 pub use inputs::{Inputs, Listener};
 pub use task::{Members, MembersParts, Running};
+pub use votes::load_votes;

@@ -14,9 +14,10 @@ use raft_store::{ExchangeError, Generation, LocalFacts, LogContents, RaftHandle}
 use sentinel_core::clients::stale_reads::StaleReads;
 use sentinel_core::commit::bootstrap::{bootstrapped, rebuilt};
 use sentinel_core::commit::{Command, Member, State};
+use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::membership::{
-    BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, RebuildCause, TICK_MS, Topic,
-    recovery, status_delay_ms,
+    BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, RebuildCause, TICK_MS, Topic, Vote,
+    VoteRequest, Votes, recovery, status_delay_ms,
 };
 use sentinel_core::model::hostnames::Hostnames;
 use sentinel_core::time::MonoTime;
@@ -27,8 +28,8 @@ use tokio::task::AbortHandle;
 use super::handle::MembersHandle;
 use super::inputs::{Inbox, Inputs, Notice};
 use super::proposing::propose_all;
-use super::{allowlist, facts, late, merging};
-use crate::actors::messages::ToSupervisor;
+use super::{allowlist, facts, late, merging, votes};
+use crate::actors::messages::{ToQuorum, ToSupervisor};
 use crate::clock::SharedClock;
 use crate::deadlines::{MEMBERSHIP_VISIBLE, NO_MAJORITY, STEP};
 use crate::peers::{Allowlist, OwnAddress, Peers, own_address, own_address_change};
@@ -58,6 +59,10 @@ pub struct MembersParts {
     pub clock: SharedClock,
     /// Where hellos are published.
     pub supervisor: Recipient<ToSupervisor>,
+    /// Learns which failovers are left to Redis Sentinels.
+    pub quorum_actor: Recipient<ToQuorum>,
+    /// The stored votes for Redis Sentinels.
+    pub votes: Votes,
     /// Small values stored in the data directory.
     pub facts: LocalFacts,
     /// The addresses in `bind`. Empty means all interfaces.
@@ -107,6 +112,8 @@ impl Members {
     pub fn start(self, parts: MembersParts) -> Running {
         let handle = MembersHandle::new(self.inputs.clone(), parts.raft.clone());
         let mut task = Task::new(parts, self.inputs);
+        let votes = std::mem::take(&mut task.parts.votes);
+        task.step(Input::Voted(votes));
         // Publish a snapshot now, so that clients never see an empty one.
         task.on_tick();
         let task = tokio::spawn(task.run(self.inbox)).abort_handle();
@@ -131,6 +138,8 @@ struct Task {
     address: OwnAddress,
     names: Arc<Hostnames>,
     allowlist: Arc<Allowlist>,
+    /// What the quorum actor was last told.
+    abstentions: BTreeSet<MasterName>,
     /// Raft status changes are not processed before this time.
     status_due: MonoTime,
     /// For each master: why failover is disabled, when that began or was last logged, and whether it has been logged.
@@ -159,6 +168,7 @@ impl Task {
             address,
             names: Arc::default(),
             allowlist: Arc::default(),
+            abstentions: BTreeSet::new(),
             status_due: MonoTime::default(),
             reason_log: BTreeMap::new(),
             parts,
@@ -184,7 +194,7 @@ impl Task {
             tokio::select! {
                 notice = inbox.queue.recv() => match notice {
                     Some(notice) => {
-                        self.on_notice(notice);
+                        self.on_notice(notice).await;
                         if let Some(ms) = self.core.input_delay_ms().filter(|_| inbox.queue.is_empty()) {
                             tokio::time::sleep(Duration::from_millis(ms)).await;
                         }
@@ -202,6 +212,7 @@ impl Task {
                     self.status_due = ended.plus(status_delay_ms(ended.ms_since(began)));
                 }
                 _ = tick.tick() => {
+                    self.announce_abstentions().await;
                     let began = self.parts.clock.mono();
                     self.on_tick();
                     let ended = self.parts.clock.mono();
@@ -222,7 +233,7 @@ impl Task {
         }
     }
 
-    fn on_notice(&mut self, notice: Notice) {
+    async fn on_notice(&mut self, notice: Notice) {
         match notice {
             Notice::Input(input) => {
                 if matches!(*input, Input::ConfigChanged(_)) {
@@ -261,6 +272,43 @@ impl Task {
                     self.step(input);
                 }
             }
+            Notice::Vote(request, answer) => drop(answer.send(self.vote(&request).await)),
+        }
+    }
+
+    async fn vote(&mut self, request: &VoteRequest) -> Option<Vote> {
+        let (vote, mut stored) = (self.decide_vote(request)?, self.core.votes());
+        if stored.insert(request.master.clone(), vote.clone()).as_ref() == Some(&vote) {
+            return Some(vote);
+        }
+        if let Err(why) = votes::store(self.parts.facts.clone(), &stored).await {
+            tracing::warn!(
+                "{}: cannot store a vote for a Redis Sentinel: {why}",
+                request.master
+            );
+            return None;
+        }
+        tracing::warn!("+vote-for-leader {} {}", vote.candidate, vote.failover_epoch);
+        self.step(Input::Voted(Votes::from([(request.master.clone(), vote)])));
+        self.announce_abstentions().await;
+        // The cluster may have regained its majority while the disk was busy.
+        self.decide_vote(request)
+    }
+
+    fn decide_vote(&mut self, request: &VoteRequest) -> Option<Vote> {
+        self.read_raft_status();
+        let masters = facts::masters_of(&self.parts.view, &request.master);
+        let (now, wall) = (self.parts.clock.mono(), self.parts.clock.wall());
+        self.core.vote(request, &masters, now, wall)
+    }
+
+    async fn announce_abstentions(&mut self) {
+        let masters = self.core.abstentions(self.parts.clock.mono());
+        if masters != self.abstentions {
+            self.abstentions = masters.clone();
+            let input = GroupsInput::Abstains(masters);
+            // The actor stops only when the process exits.
+            let _ = self.parts.quorum_actor.send(ToQuorum(input)).await;
         }
     }
 

@@ -169,18 +169,17 @@ impl Outgoing {
         socket.connect(address).await
     }
 
-    /// Begins TLS where it is configured. The certificate's chain is verified, its names are not (as in Redis), so the
-    /// address is only a label here and no name is sent.
+    /// Begins TLS where it is configured. `host` is what was dialled.
     ///
     /// # Errors
     /// When the handshake fails.
-    pub async fn secure(&self, stream: TcpStream) -> io::Result<Stream> {
+    pub async fn secure(&self, stream: TcpStream, host: &str) -> io::Result<Stream> {
         let Some(tls) = &self.tls else {
             return Ok(Stream::Tcp(stream));
         };
-        let label = ServerName::from(stream.peer_addr()?.ip());
+        let name = ServerName::try_from(host.to_owned()).unwrap_or(stream.peer_addr()?.ip().into());
         let stream = TlsConnector::from(tls.load_full())
-            .connect(label, stream)
+            .connect(name, stream)
             .await
             .map_err(|error| explain(&error))?;
         Ok(Stream::Tls(Box::new(stream.into())))
@@ -212,7 +211,10 @@ mod tests {
         let stream = outgoing.tcp("127.0.0.1", port).await.unwrap();
         let (_, from) = listener.accept().await.unwrap();
         assert_eq!(from.ip(), IpAddr::from([127, 0, 0, 7]));
-        assert!(matches!(outgoing.secure(stream).await.unwrap(), Stream::Tcp(_)));
+        assert!(matches!(
+            outgoing.secure(stream, "127.0.0.1").await.unwrap(),
+            Stream::Tcp(_)
+        ));
         let foreign = Outgoing::new(Some(IpAddr::from([192, 0, 2, 1])), None);
         let error = foreign.tcp("127.0.0.1", port).await.unwrap_err();
         assert!(

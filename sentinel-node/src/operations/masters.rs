@@ -7,8 +7,34 @@ use sentinel_proto::{EvidenceClass, HostPort, MasterName};
 
 use super::{Operations, Result};
 use crate::changes::control::{ControlError, Write};
+use crate::views::view::ReportedRole;
 
 impl Operations {
+    /// Whether a failover names the running master, and so has nothing to do.
+    pub(crate) async fn is_master_already(&self, master: &MasterName, kind: &FailoverKind) -> Result<bool> {
+        let FailoverKind::To { target, .. } = kind else {
+            return Ok(false);
+        };
+        let is_master = || {
+            let reader = self.reader();
+            reader.group(master.as_str()).is_some_and(|group| {
+                let serves = reader.instance(group, &group.address).is_some_and(|server| {
+                    server.connected && server.sdown_since.is_none() && server.role == ReportedRole::Master
+                });
+                let is_leaving = group
+                    .plan
+                    .as_ref()
+                    .is_some_and(|plan| plan.old_address == group.address);
+                serves && !is_leaving && self.view.resolver.same(target, &group.address)
+            })
+        };
+        if !is_master() {
+            return Ok(false);
+        }
+        // A state that lags behind cannot show that there is nothing to do.
+        self.control.catch_up().await.map(|()| is_master())
+    }
+
     /// Pauses or resumes each master, and reports the first error.
     pub(crate) async fn set_paused(
         &self,

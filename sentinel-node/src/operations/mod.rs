@@ -46,6 +46,11 @@ impl Operations {
             Write::Failover(master, _) | Write::Override(master, _) => self.await_forming(Some(master)).await,
             Write::Monitor(..) | Write::Members(_) => {}
         }
+        if let Write::Failover(master, kind) = &write
+            && self.is_master_already(master, kind).await?
+        {
+            return Ok(String::new());
+        }
         self.control.write(by, write).await
     }
 

@@ -185,7 +185,7 @@ async fn connect(
     }
     let stream = stream.map_err(failed)?;
     let _ = stream.set_nodelay(true);
-    let mut stream = timeout(limit, outgoing.secure(stream))
+    let mut stream = timeout(limit, outgoing.secure(stream, &address.host))
         .await
         .map_err(|_| tls_timed_out(limit))?
         .map_err(handshake_failed)?;

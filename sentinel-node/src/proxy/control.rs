@@ -4,6 +4,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -11,11 +13,13 @@ use bytes::BytesMut;
 use sentinel_core::model::durability::Mode;
 use sentinel_core::proxy::Memory;
 use sentinel_core::proxy::route::Route;
+use sentinel_proto::HostPort;
 use sentinel_proto::resp::{Frame, encode_command};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::cursor_tags::{Connected, CursorTags, Process};
 use super::session::Session;
 use super::upstream::{Upstream, ask, has_code, next};
 use crate::deadlines::STEP;
@@ -53,6 +57,7 @@ pub(super) struct Servers {
     pub(super) routes: watch::Receiver<Option<Route>>,
     /// The clients' Lua scripts, and the targets of their tracking redirects.
     pub(super) memory: RefCell<Memory>,
+    pub(super) cursor_tags: Rc<CursorTags>,
     /// The proxy listens beyond loopback.
     pub(super) is_exposed: bool,
     pub(super) require_sync: bool,
@@ -62,11 +67,12 @@ pub(super) struct Servers {
 
 impl Servers {
     /// Connects, and checks that the server may be offered to clients in this role.
-    pub(super) async fn control(&self, address: &str, is_replica: bool) -> Result<Control<'_>> {
-        let (server, reached) = self.upstream.log_in(address).await?;
+    pub(super) async fn control(&self, address: &HostPort, is_replica: bool) -> Result<Control<'_>> {
+        let (server, reached) = self.upstream.log_in(&address.to_string()).await?;
         let mut control = Control {
             server,
             address: reached.to_string(),
+            process: self.cursor_tags.at(address),
             servers: self,
             is_replica,
             scripts_version: 0,
@@ -89,6 +95,7 @@ pub(super) struct Control<'a> {
     server: PipelinedConnection,
     /// The IP and port that it has reached.
     pub(super) address: String,
+    process: Arc<Process>,
     servers: &'a Servers,
     is_replica: bool,
     /// The [`Memory::version`] that was last loaded, and whether that worked.
@@ -107,6 +114,7 @@ impl Control<'_> {
         let session = Session {
             address: self.address.clone(),
             route: route.clone(),
+            process: Arc::clone(&self.process),
             ended,
             has_barriers: route.mode != Mode::Async && !self.is_replica,
             is_replica: self.is_replica,
@@ -117,6 +125,7 @@ impl Control<'_> {
     }
 
     pub(super) async fn run(&mut self, mut requests: mpsc::Receiver<Request>) -> Result<Infallible> {
+        let _connected = Connected(Arc::clone(&self.process));
         let [confirmed, failed] = ["confirmed", "failed"]
             .map(|result| metrics::counter!("sentinel_proxy_barriers_total", "result" => result));
         let (mut barriers, mut checks, mut unblocks) = (Vec::new(), Vec::new(), Vec::new());

@@ -1,6 +1,7 @@
 //! Polls one sentinel for the route: the master's address, config epoch and durability mode. Events only trigger an early poll.
 
 use std::convert::Infallible;
+use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -12,6 +13,7 @@ use tokio::sync::watch;
 
 use crate::redis::pipeline::PipelinedConnection;
 
+use super::cursor_tags::CursorTags;
 use super::upstream::{Upstream, ask, next};
 use crate::deadlines::STEP;
 
@@ -23,6 +25,7 @@ pub(super) async fn follow(
     address: String,
     master: MasterName,
     routes: watch::Sender<Option<Route>>,
+    cursor_tags: Rc<CursorTags>,
 ) {
     let is_up = metrics::gauge!("sentinel_proxy_sentinel_up", "sentinel" => address.clone());
     let mut logged = String::new();
@@ -31,7 +34,15 @@ pub(super) async fn follow(
             is_up.set(1);
             logged.clear();
         };
-        let Err(error) = listen(&sentinels, &address, master.as_str(), &routes, answered).await;
+        let Err(error) = listen(
+            &sentinels,
+            &address,
+            master.as_str(),
+            &routes,
+            &cursor_tags,
+            answered,
+        )
+        .await;
         is_up.set(0);
         let error = format!("{error:#}");
         if error != logged {
@@ -49,6 +60,7 @@ async fn listen(
     address: &str,
     master: &str,
     routes: &watch::Sender<Option<Route>>,
+    cursor_tags: &CursorTags,
     mut answered: impl FnMut(),
 ) -> Result<Infallible> {
     let (mut queries, reached) = sentinels.log_in(address).await?;
@@ -67,7 +79,7 @@ async fn listen(
                 .await?
                 .as_error()
                 .is_none();
-        let report = route(&mut queries, master).await?;
+        let report = route(&mut queries, master, cursor_tags).await?;
         answered();
         if previous.as_ref() != Some(&report) {
             routes.send_modify(|known| *known = Some(known.as_ref().unwrap_or(&report).advanced_by(&report)));
@@ -84,7 +96,7 @@ async fn listen(
     }
 }
 
-async fn route(sentinel: &mut PipelinedConnection, master: &str) -> Result<Route> {
+async fn route(sentinel: &mut PipelinedConnection, master: &str, cursor_tags: &CursorTags) -> Result<Route> {
     let reply = ask(sentinel, &["SENTINEL", "MASTER", master], STEP).await?;
     if let Some(error) = reply.as_error() {
         bail!("{error}");
@@ -94,7 +106,13 @@ async fn route(sentinel: &mut PipelinedConnection, master: &str) -> Result<Route
         field(&reply, "address-inferred").is_none(),
         "it has no majority, and only infers the master from the servers"
     );
-    parse(&reply).context("its answer does not describe a master")
+    let route = parse(&reply).context("its answer does not describe a master")?;
+    let is_unreachable = |flags: &str| flags.contains("disconnected") || flags.contains("s_down");
+    if !field(&reply, "flags").is_some_and(is_unreachable) {
+        let run_id = field(&reply, "runid").unwrap_or_default();
+        cursor_tags.at(&route.address).report(run_id);
+    }
+    Ok(route)
 }
 
 fn field<'a>(reply: &'a Frame, name: &str) -> Option<&'a str> {

@@ -112,7 +112,7 @@ impl MasterConnector {
             "--require-sync is set, but durability sync is not in force; see 'sentinelctl why'"
         );
         // `false`: the server must answer as a master, not as a replica.
-        let mut control = self.servers.control(&route.address.to_string(), false).await?;
+        let mut control = self.servers.control(&route.address, false).await?;
         let has_barriers = route.mode != Mode::Async;
         // A barrier that waits for no replica tests the proxy's permissions.
         if has_barriers && let Some(error) = control.barrier("0").await?.err().filter(|error| !is_busy(error))

@@ -8,6 +8,7 @@
 
 mod client;
 mod control;
+mod cursor_tags;
 mod detach;
 mod discovery;
 mod handover;
@@ -150,6 +151,7 @@ fn start(args: &ProxyArgs, is_exposed: bool, stop: &CancellationToken) -> anyhow
         upstream,
         routes: route,
         memory: Default::default(),
+        cursor_tags: Rc::default(),
         is_exposed,
         require_sync: args.require_sync,
         refused: Default::default(),
@@ -202,6 +204,7 @@ fn follow_sentinels(
             address.to_string(),
             args.master.clone(),
             routes.clone(),
+            Rc::clone(&front.servers.cursor_tags),
         ));
         if !args.close_on_switch {
             spawn_local(Rc::clone(&poller).follow(address.to_string()));

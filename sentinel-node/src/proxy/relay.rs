@@ -176,6 +176,7 @@ struct Relay<'a> {
 impl Relay<'_> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         let gate = &*self.front.gate;
+        self.client.connection.tag_cursors(self.session.process.tag());
         loop {
             if self.update_hold() {
                 return Poll::Ready(End::Moving);

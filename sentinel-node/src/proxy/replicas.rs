@@ -66,6 +66,9 @@ impl Replicas {
                     "The sentinel at {address} refuses SENTINEL READABLE ({error}). If all do, the replica address leads to the master. Upgrade it, and give the proxy's user +sentinel|readable"
                 );
             }
+            for (replica, run_id) in run_ids(&reply) {
+                self.servers.cursor_tags.at(&replica).report(run_id);
+            }
             match parse(&reply) {
                 Some(report) => self.reports.borrow_mut().insert(address.to_owned(), report),
                 None => self.reports.borrow_mut().remove(address),
@@ -111,7 +114,7 @@ impl Replicas {
 
     async fn serve(&self, name: &HostPort, route: &Route, dropped: &CancellationToken) -> Result<()> {
         // `true`: the server must answer as a replica.
-        let mut control = self.servers.control(&name.to_string(), true).await?;
+        let mut control = self.servers.control(name, true).await?;
         let (session, requests) = control.session(route, CancellationToken::new());
         let replica = self.pool.add(name, session);
         let offer = async {
@@ -150,6 +153,20 @@ impl Replicas {
             sleep(POLL).await;
         }
     }
+}
+
+/// The run IDs of the replicas that have a lag, and so answer that sentinel.
+fn run_ids(reply: &Frame) -> impl Iterator<Item = (HostPort, &str)> {
+    let entries = reply.elements().and_then(|reply| reply.get(2)?.elements());
+    entries
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| match entry.elements()? {
+            [address, lag, run_id, ..] if lag.as_i64()? >= 0 => {
+                Some((address.as_str()?.parse().ok()?, run_id.as_str()?))
+            }
+            _ => None,
+        })
 }
 
 fn parse(reply: &Frame) -> Option<Report> {

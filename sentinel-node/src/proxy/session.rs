@@ -1,6 +1,7 @@
 //! A session is a client's handle to a usable server. It sends requests, such as role checks and replication barriers, to
 //! that server's control connection (see `control`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sentinel_core::proxy::route::Route;
@@ -11,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::Moment;
 
 use super::control::{RETRY, Request, down_after};
+use super::cursor_tags::Process;
 
 /// The proxy that knows a script's text loads it on a new master at about the time when this one needs it.
 const OTHER_PROXIES_LOAD_WITHIN: Duration = Duration::from_millis(500);
@@ -24,6 +26,7 @@ pub(super) struct Session {
     pub(super) address: String,
     /// The master at the time when the session began.
     pub(super) route: Route,
+    pub(super) process: Arc<Process>,
     /// Detaches the clients.
     pub(super) ended: CancellationToken,
     pub(super) has_barriers: bool,

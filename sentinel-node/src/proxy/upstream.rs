@@ -70,7 +70,7 @@ impl Upstream {
     pub(super) async fn connect(&self, address: &str) -> Result<Stream> {
         let stream = dial::connect(address).await?;
         set_socket_options(&stream);
-        Ok(timeout(STEP, self.outgoing.secure(stream))
+        Ok(timeout(STEP, self.outgoing.secure(stream, address))
             .await
             .context("no TLS handshake")??)
     }

@@ -142,7 +142,7 @@ async fn dial(settings: &LinkSettings, limit: Duration) -> Result<TcpStream, Fai
 }
 
 async fn secure(settings: &LinkSettings, stream: TcpStream) -> Result<Stream, Failure> {
-    let secured = settings.outgoing.secure(stream).await;
+    let secured = settings.outgoing.secure(stream, &settings.address.host).await;
     secured.map_err(|error| (LinkFailure::Protocol, error.to_string()))
 }
 

@@ -36,7 +36,7 @@ const PAUSE: &[&str] = &["CLIENT", "PAUSE", "1", "WRITE"];
 const SET_FENCE: &[&str] = &["CONFIG", "SET", "min-replicas-to-write", "0"];
 
 /// The options of [`Depth::Brief`]. The pattern covers `appendfsync` and the settings of diskless syncs.
-const BRIEF_OPTIONS: [&str; 2] = ["appendonly", "*sync*"];
+const BRIEF_OPTIONS: [&str; 3] = ["appendonly", "*sync*", "replica-priority"];
 
 const OPTIONS: &[&str] = &[
     "save",
@@ -49,7 +49,8 @@ const OPTIONS: &[&str] = &[
     "min-replicas-max-lag",
     "replica-read-only",
     "repl-diskless-load",
-    "replica-priority",
+    BRIEF_OPTIONS[2],
+    "use-rsid-psync",
     "maxmemory",
     "repl-timeout",
     "repl-ping-replica-period",

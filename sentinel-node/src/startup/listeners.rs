@@ -63,6 +63,10 @@ impl Listeners {
                     .to_owned(),
             );
         }
+        if let Some(port) = config.sentinel.outside_port {
+            let tls = tls.filter(|_| config.tls.port != 0).map(Tls::server);
+            clients.tcp(&config.bind, port, backlog, tls.as_ref())?;
+        }
         let admin = match config.admin_port() {
             Some(port) => {
                 let address = SocketAddr::new(config.admin.bind, port);

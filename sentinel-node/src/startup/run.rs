@@ -27,7 +27,7 @@ use crate::changes::credentials::CredentialStore;
 use crate::changes::file_records;
 use crate::changes::majority::MajorityCheck;
 use crate::changes::master_surveys::MasterSurveys;
-use crate::changes::proposals::{MembersPort, Proposals, propose_port};
+use crate::changes::proposals::{Proposals, propose_port};
 use crate::changes::rewriter::{Requests, Rewriter};
 use crate::changes::rewriting::RewriteSource;
 use crate::changes::seeding;
@@ -123,9 +123,8 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let actors = Actors::start(parts).await?;
     peers.serve_raft(Arc::new(raft.clone()));
     let cluster = (local, raft.clone(), peers.clone());
-    let membership = members.start(members_parts(&config, cluster, &view, &clock, &actors, &facts));
-    let changes = membership.handle.clone().port();
-    let (control, surveys) = proposals(&actors, changes, &view, &raft, &clock, &outgoing);
+    let membership = members.start(members_parts(&config, cluster, &view, &clock, &actors, &facts).await?);
+    let (control, surveys) = proposals(&actors, &membership.handle, &view, &raft, &clock, &outgoing);
 
     let pulse = ClientThread::pulse(runtimes.0, actors.liveness_check());
     let notify_ready = ready_notifier(&config, pulse, &view, &stop);
@@ -180,15 +179,18 @@ fn spawn_raft_tasks(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock
     [failure, fresh, disk, sweeps].map(|task| task.abort_handle())
 }
 
-fn members_parts(
+async fn members_parts(
     config: &Config,
     (local, raft, peers): (Local, RaftHandle, Peers),
     view: &Arc<NodeView>,
     clock: &SharedClock,
     actors: &Actors,
     facts: &LocalFacts,
-) -> MembersParts {
-    MembersParts {
+) -> anyhow::Result<MembersParts> {
+    let stored = facts.clone();
+    Ok(MembersParts {
+        votes: tokio::task::spawn_blocking(move || crate::membership::load_votes(&stored)).await??,
+        quorum_actor: actors.quorum_actor.clone(),
         own: local,
         raft,
         peers,
@@ -198,7 +200,7 @@ fn members_parts(
         facts: facts.clone(),
         bound: bound_ips(config),
         stale_reads: config.sentinel.stale_reads,
-    }
+    })
 }
 
 /// Also returns the state at startup. `base` is the state built from the file, for a node that has not joined a cluster.
@@ -255,7 +257,7 @@ async fn shut_down(
 /// Creates the handler for clients' writes, and starts the task that surveys `sync` groups.
 fn proposals(
     actors: &Actors,
-    members: MembersPort,
+    members: &crate::membership::MembersHandle,
     view: &Arc<NodeView>,
     raft: &RaftHandle,
     clock: &SharedClock,
@@ -283,7 +285,8 @@ fn proposals(
         forced_choice: ports::forced_choice(Arc::clone(view), actors.ask_failover.clone()),
         simulate: ports::simulate(actors.quorum_actor.clone()),
         hellos: ports::direct_hellos(actors.quorum_actor.clone()),
-        members,
+        vote: members.vote_port(),
+        members: members.clone().port(),
     };
     (proposals, surveys.abort_handle())
 }

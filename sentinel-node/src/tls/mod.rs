@@ -4,9 +4,8 @@
 //! the configurations and swaps them in.
 //!
 //! - The admin port (`admin-tls`) does not request client certificates, because tokens authorize its requests.
-//! - As in Redis, a certificate must come from a trusted CA, but its host names are not verified: the certificates of Redis
-//!   servers rarely list the addresses that sentinels use. Any certificate from that CA is therefore accepted for any server
-//!   or client.
+//! - A certificate must come from a trusted CA. Its names are verified only under `tls-expected-peer-name` or
+//!   `sentinel tls-verify-hostnames`, because the certificates of Redis servers rarely list the addresses that sentinels use.
 //! - A reload affects only new connections.
 //! - References: Redis `tls.c` (`tlsConfigure`, `createSSLContext`).
 
@@ -276,12 +275,13 @@ fn client_config(
         .with_protocol_versions(&settings.cipher_policy.versions())
         .map_err(|error| no_version(&error))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trust)));
+        .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trust, settings)));
     let mut config = match own {
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         None => builder.with_no_client_auth(),
     };
     // Connections are long-lived, and each new one should verify the server's certificate, as in Redis.
     config.resumption = Resumption::disabled();
+    config.enable_sni = settings.verifies_hostnames;
     Ok(config)
 }

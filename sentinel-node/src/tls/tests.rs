@@ -296,3 +296,41 @@ async fn admin_tls_needs_no_ca_or_client_certificate() {
     settings.port = 1;
     assert_eq!(Tls::load(&settings, &clock()).unwrap_err().directive, "tls-port");
 }
+
+#[tokio::test]
+async fn names_are_verified_on_request() {
+    let (folder, root) = (folder(), ca(None));
+    let server = issued(folder.path(), &root, &root.pem(), |_| {});
+    // The certificate is for elsewhere.invalid, and the client dials another.name.
+    for (expected, verifies_hostnames, refusal) in [
+        (&["other.invalid", "elsewhere.invalid"][..], true, None),
+        (&["other.invalid"], false, Some("tls-expected-peer-name")),
+        (&[], true, Some("another.name")),
+    ] {
+        let client = TlsConfig {
+            expected_names: expected.iter().map(|name| (*name).try_into().unwrap()).collect(),
+            verifies_hostnames,
+            ..server.clone()
+        };
+        match (handshake(&server, &client).await, refusal) {
+            (Err(error), Some(cause)) => assert!(error.contains(cause), "{error}"),
+            (result, _) => assert_eq!(result.is_ok(), refusal.is_none(), "{expected:?}: {result:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn both_sides_need_a_common_group() {
+    let (folder, root) = (folder(), ca(None));
+    let plain = issued(folder.path(), &root, &root.pem(), |_| {});
+    let with = |groups: &str| {
+        let mut config = plain.clone();
+        ciphers::set_groups(&mut config.cipher_policy, groups).map(|_| config)
+    };
+    let server = with("*X25519MLKEM768:P-384").unwrap();
+    handshake(&server, &with("X25519:secp384r1").unwrap())
+        .await
+        .unwrap();
+    assert!(handshake(&server, &with("X25519").unwrap()).await.is_err());
+    assert!(with("X25519MLKEM768").is_err());
+}

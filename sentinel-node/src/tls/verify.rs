@@ -1,7 +1,7 @@
 //! Verifies peer certificates against the CAs in `tls-ca-cert-file` and `tls-ca-cert-dir`.
 //!
 //! - The chain, the validity dates, the extended key usage (if present) and the handshake signature are verified. Host names
-//!   are not; the parent module explains why.
+//!   are verified only on request; the parent module explains why.
 //! - As in OpenSSL, a certificate that is itself trusted is accepted even if it is a CA certificate. Small installations use
 //!   one self-signed certificate everywhere.
 
@@ -21,6 +21,7 @@ use tokio_rustls::rustls::{
 use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity, anchor_from_trusted_cert};
 
 use super::version1::Version1;
+use crate::config::TlsConfig;
 
 /// Trusted certificates.
 #[derive(Debug, Default)]
@@ -148,11 +149,40 @@ fn signature12(
 
 /// Verifies servers: Redis, and other sentinels.
 #[derive(Debug)]
-pub(super) struct ServerVerifier(Arc<Trust>);
+pub(super) struct ServerVerifier {
+    trust: Arc<Trust>,
+    expected_names: Vec<ServerName<'static>>,
+    verifies_hostnames: bool,
+}
 
 impl ServerVerifier {
-    pub(super) fn new(trust: Arc<Trust>) -> Self {
-        Self(trust)
+    pub(super) fn new(trust: Arc<Trust>, settings: &TlsConfig) -> Self {
+        Self {
+            trust,
+            expected_names: settings.expected_names.clone(),
+            verifies_hostnames: settings.verifies_hostnames,
+        }
+    }
+
+    fn verify_name(&self, certificate: &CertificateDer<'_>, dialled: &ServerName<'_>) -> Result<(), Error> {
+        let (names, directive) = match self.expected_names.as_slice() {
+            [] if !self.verifies_hostnames => return Ok(()),
+            [] => (std::slice::from_ref(dialled), "sentinel tls-verify-hostnames"),
+            names => (names, "tls-expected-peer-name"),
+        };
+        let has_one = |parsed: EndEntityCert<'_>| {
+            names
+                .iter()
+                .any(|name| parsed.verify_is_valid_for_subject_name(name).is_ok())
+        };
+        if EndEntityCert::try_from(certificate).is_ok_and(has_one) {
+            return Ok(());
+        }
+        let names: Vec<_> = names.iter().map(ServerName::to_str).collect();
+        Err(Error::General(format!(
+            "its certificate does not have {} as a subject alternative name, which '{directive}' requires",
+            names.join(" or ")
+        )))
     }
 }
 
@@ -161,12 +191,13 @@ impl ServerCertVerifier for ServerVerifier {
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
+        server_name: &ServerName<'_>,
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.0
+        self.trust
             .verify(end_entity, intermediates, now, KeyUsage::server_auth())?;
+        self.verify_name(end_entity, server_name)?;
         Ok(ServerCertVerified::assertion())
     }
 

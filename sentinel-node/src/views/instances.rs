@@ -298,6 +298,15 @@ impl<'a> Reader<'a> {
             group,
             address,
         );
+        // Under a late address, the monitor still takes the former master's new role for a failure.
+        let was_master = self
+            .group(group.name.as_str())
+            .is_some_and(|stored| stored.address == *address);
+        let answers =
+            |view: &InstanceView| view.connected && self.age(view.last_ok()) < group.options.down_after_ms;
+        if was_master && view.is_some_and(answers) {
+            (summary.flags.s_down, summary.s_down_ms) = (false, None);
+        }
         let reconf = view.and_then(|view| view.reconf_flag);
         summary.flags.promoted = self.promotes(group, address);
         summary.flags.reconf_sent = reconf == Some(Reconf::Sent);

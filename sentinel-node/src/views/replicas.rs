@@ -41,22 +41,24 @@ impl Reader<'_> {
     }
 
     /// Answers a proxy's `SENTINEL READABLE`. The proxy counts as using both `used` and the replicas in the reply.
+    /// Also returns the run IDs of the latter.
     pub(crate) fn readable(
         &self,
         group: &Group,
         (client, used): (u64, &[HostPort]),
         now: WallTime,
-    ) -> Report {
-        let (mut replicas, mut in_use) = (Vec::new(), Vec::new());
+    ) -> (Report, Vec<String>) {
+        let (mut replicas, mut run_ids, mut in_use) = (Vec::new(), Vec::new(), Vec::new());
         for replica in group.replicas.keys() {
-            let is_offered = self
+            let offered = self
                 .instance(group, replica)
-                .is_some_and(|view| view.announced && is_in_service(group, replica, &view.run_id, now));
+                .filter(|view| view.announced && is_in_service(group, replica, &view.run_id, now));
             let (address, state) = (self.announced(replica), self.replication(group, replica));
-            if is_offered || used.contains(&address) {
+            if offered.is_some() || used.contains(&address) {
                 in_use.push(replica.clone());
             }
-            if is_offered {
+            if let Some(view) = offered {
+                run_ids.push(view.run_id.to_string());
                 replicas.push((address, state.lag.filter(|_| state.is_alive && state.is_attached)));
             }
         }
@@ -64,11 +66,12 @@ impl Reader<'_> {
             .replica_users
             .0
             .send_modify(|users| drop(users.insert(client, (in_use, Moment::now()))));
-        Report {
+        let report = Report {
             config_epoch: group.config_epoch,
             has_majority: self.has_majority(),
             replicas,
-        }
+        };
+        (report, run_ids)
     }
 }
 

@@ -82,10 +82,6 @@ fn monitoring_members_and_sentinels_expected_by_id_are_listed() {
     assert_eq!(names, [id(2), id(3), id(9)].map(|id| id.to_string()));
     assert_eq!(listed[2].summary.s_down_ms, Some(5_000));
     assert!(listed[2].summary.flags.disconnected);
-    assert_eq!(
-        listed[1].summary.link_refcount, 1,
-        "`m` only: this node does not watch the other"
-    );
 }
 
 #[test]

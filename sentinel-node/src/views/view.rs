@@ -24,13 +24,14 @@ use sentinel_core::clients::late_address::LateAddress;
 use sentinel_core::clients::scripts::ScriptJob;
 use sentinel_core::commit::files::FileLines;
 use sentinel_core::commit::{Group, State};
+use sentinel_core::decide::groups::Executing;
 use sentinel_core::decide::groups::Reconf;
-use sentinel_core::decide::groups::{Executing, Timeline};
 use sentinel_core::membership::ClusterSnapshot;
 pub use sentinel_core::model::instance::ReportedRole;
 use sentinel_core::model::lag::Offsets;
 use sentinel_core::observe::odown::Opinions;
 use sentinel_core::time::MonoTime;
+use sentinel_proto::event::{Event, EventName};
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId, SmolStr};
 use tokio::sync::watch;
 
@@ -173,6 +174,17 @@ impl NodeView {
             .map_or(Cow::Borrowed(group), |late| Cow::Owned(late.shown(group)))
     }
 
+    /// Whether an event would report ODOWN for a master whose `+switch-master` is published. No later event would end it.
+    #[must_use]
+    pub fn is_outdated(&self, event: &Event) -> bool {
+        let Some(master) = event.instance().filter(|_| event.name == EventName::Odown) else {
+            return false;
+        };
+        let state = self.state.load();
+        let group = state.groups.get(master.master_name());
+        group.is_none_or(|group| self.shown(group).address != *master.address())
+    }
+
     /// Whether a member's disk has stalled.
     #[must_use]
     pub fn is_stalled(&self, node: NodeId) -> bool {
@@ -290,6 +302,9 @@ impl LastAnswer {
     }
 }
 
+/// The assumed size of an update, for limits that are given in bytes.
+const BYTES_PER_UPDATE: u64 = 1_024;
+
 /// One instance as its monitor sees it. Times are monotonic; readers turn them into ages.
 ///
 /// A healthy server's snapshot is not replaced after every probe, so read the probe times and the offset through the methods.
@@ -339,6 +354,8 @@ pub struct InstanceView {
     pub priority: u32,
     /// See [`Self::offset()`].
     pub offset: u64,
+    /// The offset counts updates instead of bytes, as on Kvrocks.
+    pub counts_updates: bool,
     /// The recent peak growth of the offset, in bytes per second.
     pub rate: u64,
     /// Replica: `replica_announced`.
@@ -391,7 +408,8 @@ impl InstanceView {
     /// How many bytes this replica is behind its master. See [`sentinel_core::model::lag`].
     #[must_use]
     pub fn lag_behind(&self, master: &Self) -> u64 {
-        self.offsets().lag_behind(&master.offsets())
+        let unit = if self.counts_updates { BYTES_PER_UPDATE } else { 1 };
+        self.offsets().lag_behind(&master.offsets()).saturating_mul(unit)
     }
 
     fn offsets(&self) -> Offsets {
@@ -422,8 +440,8 @@ pub struct GroupView {
     pub executing: Option<Executing>,
     /// Last opinion of each sentinel, this one included, with the time it arrived.
     pub opinions: Opinions,
-    /// What this node saw of the failovers.
-    pub timeline: Timeline,
+    /// The master's `replica-priority`, if known.
+    pub master_priority: Option<u32>,
     /// The servers that are unrelated to the group, under rule 5 of docs/DATA.md.
     pub unrelated: Vec<HostPort>,
     /// The replicas that the master lists, and the log lacks.

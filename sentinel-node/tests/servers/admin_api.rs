@@ -38,6 +38,7 @@ fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
         return Vec::new();
     }
     vec![Explanation {
+        preferred: None,
         stall: None,
         safeguards: Vec::new(),
         master: name("m"),
@@ -343,11 +344,7 @@ async fn failover_supports_dry_runs_and_a_target_replica() {
             200,
             Some("would fail over m to 127.0.0.1:6381"),
         ),
-        (
-            "?dry_run=true&to=127.0.0.1:6379",
-            409,
-            Some("would fail over m to 127.0.0.1:6379"),
-        ),
+        ("?dry_run=true&to=127.0.0.1:6379", 200, None),
         (
             "?to=127.0.0.1:6381",
             200,

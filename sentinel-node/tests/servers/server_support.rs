@@ -12,6 +12,7 @@ use sentinel_core::commit::{
     Attribution, Command, Group, GroupOptions, KnownReplica, Member, Membership, Rejection, State,
 };
 use sentinel_core::membership::{ClusterSnapshot, MasterSnapshot, MemberSnapshot, Role};
+use sentinel_core::membership::{Vote, VoteRequest};
 use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_node::changes::control::{Answer, Control, ControlError, MembersWrite, Write};
 use sentinel_node::clients::{self, Context, Settings};
@@ -133,6 +134,7 @@ pub fn members() -> ClusterSnapshot {
 
 pub fn healthy(role: ReportedRole, now: MonoTime) -> InstanceView {
     InstanceView {
+        counts_updates: false,
         last_answer: Arc::default(),
         connected: true,
         pending: 0,
@@ -319,6 +321,10 @@ impl Control for Recorder {
     }
 
     fn heard(&self, _: sentinel_proto::hello::Hello) {}
+
+    fn vote(&self, _: VoteRequest) -> futures::future::BoxFuture<'static, Option<Vote>> {
+        std::future::ready(None).boxed()
+    }
 
     fn raft_status(&self) -> Vec<(&'static str, String)> {
         vec![("role", "leader".to_owned()), ("term", "7".to_owned())]

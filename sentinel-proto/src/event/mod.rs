@@ -113,6 +113,19 @@ impl Event {
         }
     }
 
+    /// Removes the text after `#`, which may name addresses. That of `+odown` does not, and clients may parse it.
+    #[must_use]
+    pub fn without_remark(mut self) -> Self {
+        if let Subject::Instance(instance, rest) = &mut self.subject
+            && rest.starts_with('#')
+            && self.name != EventName::Odown
+        {
+            rest.clear();
+            self.payload = instance.to_string();
+        }
+        self
+    }
+
     /// Builds an event whose payload is only the instance, as most are.
     #[must_use]
     pub fn about(name: EventName, instance: &InstanceRef) -> Self {
@@ -331,6 +344,15 @@ impl Event {
             EventName::PausedEnd
         };
         Self::new(name, master.to_string(), Some(master))
+    }
+
+    /// `+failover-summary`. `fields` are `name=value` pairs. It is a warning, and so runs the script, only on the failover leader.
+    #[must_use]
+    pub fn failover_summary(master: &InstanceRef, fields: &str, is_leader: bool) -> Self {
+        Self {
+            level: if is_leader { Level::Warning } else { Level::Notice },
+            ..Self::with(EventName::FailoverSummary, master, &format!("#{fields}"))
+        }
     }
 
     fn of_cluster_id(name: EventName, master: &MasterName, cluster_id: u64) -> Self {

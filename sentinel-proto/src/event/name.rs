@@ -147,6 +147,8 @@ catalogue! {
     FailoverEndForTimeout = "+failover-end-for-timeout" Warning,
     /// The failover ended.
     FailoverEnd = "+failover-end" Warning,
+    /// Extension: a failover has ended, with its outcome, cause, duration and loss. Only the failover leader runs its script.
+    FailoverSummary = "+failover-summary" Warning,
     /// A newer configuration came from that sentinel.
     ConfigUpdateFrom = "+config-update-from" Warning,
     /// The master's address changed.

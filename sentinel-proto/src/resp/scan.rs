@@ -5,7 +5,7 @@
 use super::split_words;
 
 /// No command that the proxy has to recognise has a longer name.
-const NAME_BYTES: usize = 16;
+const NAME_BYTES: usize = 32;
 /// Redis's own limit.
 const INLINE_BYTES: usize = 64 * 1024;
 /// Redis rejects a request with more words from a client that has not logged in. Its other limits are higher.
@@ -233,6 +233,18 @@ impl RequestScanner {
     /// After [`Scanned::Named`]: keeps up to this many arguments, if they fit into this many bytes.
     pub fn keep(&mut self, arguments: usize, bytes: usize) {
         (self.kept, self.keep_limits) = (Some(Vec::new()), (arguments, bytes));
+    }
+
+    /// Whether the arguments to keep have fitted so far.
+    #[must_use]
+    pub fn is_keeping(&self) -> bool {
+        self.kept.is_some()
+    }
+
+    /// After [`Scanned::Named`]: whether the bytes that were taken include the arguments.
+    #[must_use]
+    pub fn is_inline(&self) -> bool {
+        matches!(self.at, RequestPart::InlineArguments(_))
     }
 
     /// After [`Scanned::Complete`]: the arguments that were to be kept, unless they did not fit.

@@ -29,6 +29,19 @@ pub const CATEGORIES: [&str; 21] = [
     "scripting",
 ];
 
+/// The categories of newer servers and their modules. They have no command of a sentinel.
+pub(super) const NEWER_CATEGORIES: [&str; 9] = [
+    "array",
+    "bloom",
+    "cms",
+    "cuckoo",
+    "json",
+    "search",
+    "tdigest",
+    "timeseries",
+    "topk",
+];
+
 /// Commands that only this server has.
 const EXTENSIONS: [&str; 2] = ["sentinel|peer", "sentinel|raft"];
 

@@ -6,7 +6,7 @@ use sentinel_proto::command::CommandSpec;
 use sentinel_proto::glob;
 
 use super::MAX_ENTRIES;
-use super::commands::{CommandSet, category, find, number_of, units};
+use super::commands::{CommandSet, NEWER_CATEGORIES, category, find, number_of, units};
 use super::rules::RuleError;
 
 /// Why a request may not be run.
@@ -71,8 +71,10 @@ impl Selector {
             b"resetchannels" => self.set_all_channels(false),
             b"allcommands" | b"+@all" => self.set_all_commands(true),
             b"nocommands" | b"-@all" => self.set_all_commands(false),
-            // Valkey 9.1 writes it into every file; a sentinel has no databases.
-            b"alldbs" => {}
+            // Valkey has these rules, but a sentinel has no databases.
+            b"alldbs" | b"resetdbs" | [b'd', b'b', b'=', b'0'..=b'9', ..] => {}
+            [b'+' | b'-', b'@', name @ ..]
+                if NEWER_CATEGORIES.iter().any(|newer| newer.as_bytes() == name) => {}
             _ => {
                 return match rule {
                     [b'~', pattern @ ..] => self.add_keys(pattern, true, true),

@@ -31,6 +31,8 @@ pub enum CrashDelay {
     NoCurrentReplica,
     /// Only this replica is current, and it has no AOF.
     LastCopy(HostPort),
+    /// The replicas cannot show that they were linked until a crash.
+    Kvrocks,
 }
 
 impl fmt::Display for CrashDelay {
@@ -46,6 +48,7 @@ impl fmt::Display for CrashDelay {
             Self::NoCurrentReplica => {
                 f.write_str("no replica that can be promoted has the master's latest writes")
             }
+            Self::Kvrocks => f.write_str("Kvrocks does not report when a replica lost its link"),
             Self::LastCopy(replica) => write!(
                 f,
                 "{replica} is the only current replica, and has no finished append-only file"
@@ -58,6 +61,12 @@ impl fmt::Display for CrashDelay {
 pub(crate) fn crash_delay(view: &GroupView<'_>, reports_since: MonoTime) -> Option<CrashDelay> {
     if let Some(old) = recently_replaced(view) {
         return Some(CrashDelay::RecentFailover(old.clone()));
+    }
+    if view
+        .last_snapshot(&view.group.address)
+        .is_some_and(|master| master.is_kvrocks)
+    {
+        return Some(CrashDelay::Kvrocks);
     }
     let criteria = Criteria {
         reports_since,

@@ -27,6 +27,8 @@ pub struct GroupsCore {
     pub(crate) connected: BTreeSet<NodeId>,
     /// Most voters have fallen silent.
     pub(crate) is_cut_off: bool,
+    /// The masters whose failover this sentinel leaves to Redis Sentinels.
+    pub(crate) abstains: BTreeSet<MasterName>,
     /// This sentinel copies a server before it overwrites it. `set-aside-max-size 0` turns that off.
     pub(crate) sets_aside: bool,
     pub(crate) infrastructure: crate::observe::infrastructure::Infrastructure,

@@ -26,6 +26,8 @@ pub enum Delay {
     Awaiting(Vec<HostPort>),
     /// Only another sentinel sees a candidate, and it is delaying for the reason of `Awaiting` or `Witness`.
     AwaitingElsewhere,
+    /// Redis Sentinels have a member's vote, or a majority of their own.
+    RedisSentinels,
     /// The master reports that it is a replica, and is being promoted again.
     ServesAgain,
     /// Only an operator may start a failover (`auto-failover no`).
@@ -60,6 +62,7 @@ impl fmt::Display for Delay {
                 "another sentinel is delaying the failover: an unreachable server may have more data, or \
                  a replica still receives data from the master",
             ),
+            Self::RedisSentinels => f.write_str("its failover is left to the Redis Sentinels"),
             Self::Manual => f.write_str("auto-failover is 'no' for this master"),
             Self::MasterInDowntime => f.write_str("it is in downtime"),
             Self::ReplicaInDowntime(replica) => {

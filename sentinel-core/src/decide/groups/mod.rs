@@ -25,5 +25,5 @@ pub(crate) use delay::GraceClock;
 pub use observations::GroupObservations;
 pub use proposal::Proposer;
 pub use tilt::TiltTimes;
-pub use timeline::Timeline;
+pub(crate) use timeline::Timeline;
 pub use types::{CopyProgress, Executing, GroupsEffect, GroupsInput, Reconf, Times};

@@ -57,8 +57,7 @@ pub struct GroupObservations {
     pub(crate) own_plan: OwnPlan,
     /// This node pauses the master's writes, because both are cut off.
     pub(crate) is_master_paused: bool,
-    /// What this node saw of recent failovers.
-    pub timeline: Timeline,
+    pub(crate) timeline: Timeline,
 }
 
 /// Whether this node must form its opinion of the master again.
@@ -120,6 +119,15 @@ impl GroupObservations {
     #[must_use]
     pub fn executing(&self) -> Option<Executing> {
         self.own_plan.executing
+    }
+
+    /// The master's `replica-priority`: from its last survey, or else from its time as a replica.
+    #[must_use]
+    pub fn master_priority(&self, group: &Group) -> Option<u32> {
+        let master = self.instances.get(&group.address)?;
+        let was_replica = master.snapshot.as_ref()?.memory.linked_at.is_some();
+        let surveyed = self.surveyed.master.and_then(|settings| settings.priority);
+        surveyed.or(was_replica.then_some(master.priority))
     }
 
     /// The servers that data rule 5 has found to be unrelated.

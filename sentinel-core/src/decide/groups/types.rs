@@ -51,6 +51,8 @@ pub enum GroupsInput {
     Peers(BTreeSet<NodeId>),
     /// Whether most voters have fallen silent. See [`crate::reconcile::is_cut_off`].
     CutOff(bool),
+    /// The masters whose failover this sentinel leaves to Redis Sentinels.
+    Abstains(BTreeSet<MasterName>),
     /// New measurements of the sentinels' links and disks.
     Infrastructure(crate::observe::infrastructure::Infrastructure),
     /// The result of a proposal: its log index, or `None` if it was refused or lost.

@@ -7,7 +7,7 @@ use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
 use super::opinion::{differs, mark_changed, own_opinion};
 use super::{grace_period, open, parking, recording};
-use crate::commit::{Command, Group};
+use crate::commit::{Command, Group, LATER_STEPS_SINCE};
 use crate::decide::data::early::crash_delay;
 use crate::decide::groups::Delay;
 use crate::decide::groups::candidates::FRESH_REPORT_MS;
@@ -62,6 +62,7 @@ impl GroupsCore {
         effects: &mut Vec<GroupsEffect>,
     ) {
         let (name, tilt, leads) = (&group.name, self.tilt.is_on(), self.is_raft_leader());
+        let abstains = super::foreign_sentinels::abstains(self, group, now, wall);
         let Some(observations) = self.groups.get_mut(name) else {
             return;
         };
@@ -76,7 +77,7 @@ impl GroupsCore {
         }
         let opinion = observations
             .is_opinion_due(me, now)
-            .then(|| own_opinion(group, observations, tilt, now, wall));
+            .then(|| own_opinion(group, observations, (tilt, abstains), now, wall));
         if let Some(opinion) = opinion.flatten().filter(|_| monitors) {
             let before = observations.opinions.insert(self.me, (opinion.clone(), now));
             self.refresh
@@ -122,6 +123,7 @@ impl GroupsCore {
             super::sync::announce(&self.state, group, observations, (now, wall), effects);
             super::safeguard::announce(&self.state, group, observations, wall, effects);
         }
+        self.record_step(group, (now, wall), effects);
         super::discovery::discover(self, name, group, now, wall, effects);
         recording::record(self, name, group, (now, wall), effects);
         open::consider(self, name, group, now, wall, effects);
@@ -129,6 +131,13 @@ impl GroupsCore {
             parking::decide(self, name, group, (now, wall), effects);
             grace_period::record(self, name, group, now, effects);
         }
+    }
+
+    fn record_step(&mut self, group: &Group, at: (MonoTime, WallTime), effects: &mut Vec<GroupsEffect>) {
+        let observations = self.groups.get_mut(&group.name);
+        let step = observations.and_then(|seen| seen.timeline.step(group, &seen.instances, at));
+        let step = step.filter(|_| self.state.supports(LATER_STEPS_SINCE) && self.is_recorder(&group.name));
+        effects.extend(step.map(GroupsEffect::ProposeUntracked));
     }
 
     /// Whether this node records what the group's servers report, and repairs them between failovers.

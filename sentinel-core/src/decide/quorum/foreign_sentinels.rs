@@ -9,10 +9,35 @@
 
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::hello::Hello;
-use sentinel_proto::types::MasterName;
+use sentinel_proto::peer::Opinion;
+use sentinel_proto::types::{MasterName, WallTime};
 
+use crate::commit::Group;
+use crate::decide::data::protection::promoted_by_redis_sentinel;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::GroupsEffect;
+use crate::time::MonoTime;
+
+/// Whether this node must neither report the master down nor open a failover. Adopting a Redis Sentinel's promotion stays allowed.
+pub(super) fn abstains(core: &GroupsCore, group: &Group, now: MonoTime, wall: WallTime) -> bool {
+    core.abstains.contains(&group.name) && !has_promoted(core, group, now, wall)
+}
+
+/// Whether this node or another member abstains. The other's missing opinion is not enough with a quorum of 1.
+pub(crate) fn is_left_to_them(core: &GroupsCore, group: &Group, now: MonoTime, wall: WallTime) -> bool {
+    let is_abstention = |(opinion, _): &(Opinion, MonoTime)| {
+        !opinion.down && opinion.delays_promotion && opinion.config_epoch == group.config_epoch
+    };
+    let observations = core.groups.get(&group.name);
+    let other_abstains =
+        observations.is_some_and(|o| o.redis_sentinel.is_some() && o.opinions.values().any(is_abstention));
+    (other_abstains || core.abstains.contains(&group.name)) && !has_promoted(core, group, now, wall)
+}
+
+fn has_promoted(core: &GroupsCore, group: &Group, now: MonoTime, wall: WallTime) -> bool {
+    let observations = core.groups.get(&group.name);
+    observations.is_some_and(|o| promoted_by_redis_sentinel(&o.view(group, now, wall)).is_some())
+}
 
 /// Takes a hello about this group. Returns whether it announces a new master, which must be judged at once:
 /// writes to the old one are lost until the switch.
@@ -20,7 +45,7 @@ pub(crate) fn take_hello(
     core: &mut GroupsCore,
     name: &MasterName,
     hello: &Hello,
-    now: crate::time::MonoTime,
+    now: MonoTime,
     effects: &mut Vec<GroupsEffect>,
 ) -> bool {
     let group = core.state.groups.get(name);

@@ -34,7 +34,7 @@ pub mod sync;
 mod unrelated;
 
 pub(crate) use discovery::next_to_forget;
-pub(crate) use foreign_sentinels::take_hello;
+pub(crate) use foreign_sentinels::{is_left_to_them, take_hello};
 pub(crate) use open::{is_seen_serving, just_recovered, receiving_replica};
 pub(crate) use opinion::mark_changed;
 

@@ -11,7 +11,8 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
 use super::connecting_replicas::{is_attaching, is_connecting, is_resuming};
 use super::evaluate::set_delay;
-use super::reporting::{announce, evidence};
+use super::foreign_sentinels::is_left_to_them;
+use super::reporting::{announce, earlier_steps, evidence};
 use crate::commit::disabled::disabled_reason;
 use crate::commit::payload::OpenFailover;
 use crate::commit::{Command, Group, Phase, PlanCause, RefusalReason, State};
@@ -107,7 +108,7 @@ pub(crate) fn consider(
             odown_quorum: group.options.odown_quorum,
         },
         evidence: evidence(observations, &core.state.members, now),
-        earlier_steps: observations.odown.steps(),
+        earlier_steps: earlier_steps(observations, &core.state, (now, wall)),
         choice: selection.and_then(|selection| observations.plan_choice(group, selection)),
         at: wall,
     });
@@ -119,7 +120,11 @@ pub(crate) fn consider(
 fn is_blocker(delay: &Delay) -> bool {
     matches!(
         delay,
-        Delay::NotEnabled(_) | Delay::NoMajority | Delay::Manual | Delay::MasterInDowntime
+        Delay::NotEnabled(_)
+            | Delay::NoMajority
+            | Delay::Manual
+            | Delay::MasterInDowntime
+            | Delay::RedisSentinels
     )
 }
 
@@ -147,6 +152,7 @@ fn blocker(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) 
         None if group.downtime(&group.address, wall).is_some() && !restores() => {
             Some(Blocker::Delay(Delay::MasterInDowntime))
         }
+        None if is_left_to_them(core, group, now, wall) => Some(Blocker::Delay(Delay::RedisSentinels)),
         None => (!core.has_majority).then_some(Blocker::Delay(Delay::NoMajority)),
     }
 }

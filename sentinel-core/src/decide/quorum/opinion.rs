@@ -14,11 +14,12 @@ use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, Report};
 use crate::time::MonoTime;
 
-/// This node's opinion of the master, which is never "down" in TILT. `None` if there are no current facts yet.
+/// This node's opinion of the master, which is never "down" in TILT, or while it leaves the failover to Redis Sentinels.
+/// `None` if there are no current facts yet.
 pub(super) fn own_opinion(
     group: &Group,
     observations: &GroupObservations,
-    in_tilt: bool,
+    (in_tilt, abstains): (bool, bool),
     now: MonoTime,
     wall: WallTime,
 ) -> Option<Opinion> {
@@ -51,7 +52,7 @@ pub(super) fn own_opinion(
         master: group.name.clone(),
         address: group.address.clone(),
         config_epoch: group.config_epoch,
-        down: !in_tilt && (is_down || replaced),
+        down: !in_tilt && !abstains && (is_down || replaced),
         class: match (wrong_role, replaced) {
             (true, _) => EvidenceClass::WrongRole,
             (_, true) => EvidenceClass::Foreign,
@@ -67,7 +68,7 @@ pub(super) fn own_opinion(
         refused_count: facts.refused_count.max(facts.has_vanished.into()),
         silent_ms: facts.silent_since.map(|since| now.ms_since(since)),
         promotable_replicas: open::promotable(group, observations, &view, now),
-        delays_promotion: open::delays_promotion(group, observations, &view, now),
+        delays_promotion: abstains || open::delays_promotion(group, observations, &view, now),
     })
 }
 

@@ -2,9 +2,9 @@
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::event::{Event, EventName, InstanceRef};
-use sentinel_proto::types::{MasterName, NodeId};
+use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
-use crate::commit::{EvidenceNote, Group};
+use crate::commit::{EvidenceNote, Group, LATER_STEPS_SINCE, State, Step};
 use crate::decide::groups::{Delay, GroupObservations, GroupsEffect};
 use crate::time::MonoTime;
 
@@ -40,6 +40,20 @@ fn announce_no_good_replica(
         let event = Event::about(EventName::FailoverAbortNoGoodSlave, &master);
         effects.push(GroupsEffect::Event(event));
     }
+}
+
+/// The timeline's steps before the opening of a failover.
+pub(super) fn earlier_steps(
+    observations: &GroupObservations,
+    state: &State,
+    (now, wall): (MonoTime, WallTime),
+) -> Vec<(Step, WallTime)> {
+    let opinions = observations.opinions.values().filter(|(opinion, _)| opinion.down);
+    let silences =
+        opinions.filter_map(|(opinion, at)| Some(opinion.silent_ms?.saturating_add(now.ms_since(*at))));
+    let first_miss = silences.max().filter(|_| state.supports(LATER_STEPS_SINCE));
+    let first_miss = first_miss.map(|ms| (Step::FirstMiss, WallTime(wall.0.saturating_sub(ms))));
+    first_miss.into_iter().chain(observations.odown.steps()).collect()
 }
 
 pub(super) fn evidence(

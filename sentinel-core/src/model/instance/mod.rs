@@ -12,6 +12,7 @@ use smol_str::SmolStr;
 use crate::time::MonoTime;
 
 mod ends;
+mod full_syncs;
 mod snapshot;
 
 pub(crate) use ends::{MasterEnd, ReplicaEnd};

@@ -5,6 +5,7 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use smol_str::SmolStr;
 
 use super::ends::{MasterEnd, ReplicaEnd};
+use super::full_syncs::FullSyncs;
 use crate::model::history::{Branch, IdChain, Position};
 use crate::time::MonoTime;
 
@@ -82,6 +83,8 @@ pub struct ServerSnapshot {
     pub uptime_s: Option<u64>,
     /// `loading`.
     pub is_loading: bool,
+    /// It is Kvrocks, whose offsets count updates instead of bytes, and whose replicas do not date the loss of their link.
+    pub is_kvrocks: bool,
     /// When the replication section was last read.
     pub at: MonoTime,
     /// When all sections were last read.
@@ -153,6 +156,8 @@ pub struct Memory {
     pub mean_rate: u64,
     /// The offset and time at which the current measurement of `mean_rate` began.
     mean_since: Option<(u64, MonoTime)>,
+    /// The full syncs that it has served as a master.
+    pub(crate) full_syncs: Option<Box<FullSyncs>>,
 }
 
 impl Memory {
@@ -263,6 +268,7 @@ impl ServerSnapshot {
             config_file: info.config_file.clone().unwrap_or_default(),
             uptime_s: info.uptime_s,
             is_loading: info.loading == Some(true),
+            is_kvrocks: info.kvrocks_version.is_some(),
             at: same.map_or(now, |same| same.at),
             full_info_at: now,
             full_info_offset: None,
@@ -286,6 +292,9 @@ impl ServerSnapshot {
             let received = info.received_bytes.saturating_sub(same.received_bytes).max(1);
             memory.aof_growth = info.aof_bytes.saturating_sub(same.aof_bytes).div_ceil(received);
         }
+        let full_syncs = (snapshot.role == ReportedRole::Master)
+            .then(|| FullSyncs::after(memory.full_syncs.as_deref(), info, now));
+        memory.full_syncs = full_syncs.flatten().map(Box::new);
         memory.had_data |= !snapshot.is_empty;
         memory.has_closed = false;
         let marks = same.and_then(|same| same.change).zip(snapshot.change);

@@ -126,6 +126,20 @@ pub fn no_recovery_token(state: &State, group: &Group) -> Option<Finding> {
     })
 }
 
+/// For a server or sentinel that has no entry, although there is an outside port.
+#[must_use]
+pub fn no_outside_address(inside: &HostPort) -> Finding {
+    Finding::new(
+        "no-outside-address",
+        inside,
+        "it has no outside address",
+        "outside clients are not told of it, even if it is the master",
+        format!(
+            "add 'sentinel outside-address {inside} HOST:PORT' to every sentinel's file, and restart them"
+        ),
+    )
+}
+
 /// Counts the addresses on each host. Loopback addresses are skipped, because they indicate a trial setup.
 fn by_host<'a>(addresses: impl Iterator<Item = &'a HostPort>) -> BTreeMap<&'a str, usize> {
     let mut hosts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -151,28 +165,39 @@ fn majority_on_one_host(state: &State, group: &Group) -> Option<Finding> {
     })
 }
 
-/// Running a sentinel on the master's host is common, and is a fault only if the others cannot reach the ODOWN quorum.
-fn sentinels_on_master_host(state: &State, group: &Group) -> Option<Finding> {
-    let watchers = || {
-        state
-            .monitoring_members(&group.name)
-            .filter_map(|node| state.members.get(&node))
-    };
-    let host = group.address.host.as_str();
-    let colocated = *by_host(watchers().map(|member| &member.address)).get(host)?;
-    let left = watchers().count().saturating_sub(colocated);
+/// Running a sentinel on the master's host is common, and is a fault only if the others lack the ODOWN quorum or the majority.
+#[must_use]
+pub fn sentinels_on_master_host(state: &State, group: &Group) -> Option<Finding> {
+    let host = &group.address.host;
+    let elsewhere = state
+        .members
+        .iter()
+        .filter(|(_, member)| member.address.host != *host);
+    let (all, left) = (state.members.len(), elsewhere.clone().count());
+    let watching = elsewhere
+        .filter(|(node, _)| state.monitors(**node, &group.name))
+        .count();
     let needed = usize::try_from(group.options.odown_quorum).ok()?;
-    (left < needed).then(|| {
-        Finding::new(
-            "sentinels-beside-master",
-            &group.name,
-            format!(
-                "without {host}, where the master runs, {left} sentinels are left, but {needed} must agree"
-            ),
-            "when that machine fails the master is not failed over",
+    let is_trial = left == 0 && group.address.is_loopback();
+    let (what, remedy) = match left {
+        _ if left == all || is_trial => return None,
+        _ if left <= all / 2 => (
+            format!("{left} of {all} sentinels are left, which is no majority"),
+            "run most sentinels on other machines than the master",
+        ),
+        _ if watching < needed => (
+            format!("{watching} sentinels are left, but {needed} must agree"),
             "run more sentinels on other machines, or set a smaller quorum",
-        )
-    })
+        ),
+        _ => return None,
+    };
+    Some(Finding::new(
+        "sentinels-beside-master",
+        &group.name,
+        format!("without {host}, where the master runs, {what}"),
+        "when that machine fails, these sentinels cannot replace the master",
+        remedy,
+    ))
 }
 
 fn data_on_one_host(group: &Group) -> Option<Finding> {
@@ -218,7 +243,7 @@ fn mixed_versions(group: &Group, servers: &[Surveyed]) -> Option<Finding> {
             &group.name,
             format!("its servers run different versions: {}", versions.join(" and ")),
             "an older server may be unable to replicate from a newer one after a failover",
-            "upgrade all servers to one version; until then, give the newer ones replica-priority 0",
+            "finish the upgrade: first the replicas, then run 'sentinelctl drain' on the master and upgrade it",
         )
     })
 }

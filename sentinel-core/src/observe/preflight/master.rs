@@ -17,6 +17,8 @@ pub struct MasterSettings {
     pub(crate) can_pause: bool,
     /// Its scripts obey `min-replicas-to-write`, which they do not before Redis 6.2.7.
     pub(crate) fences_scripts: bool,
+    /// Its `replica-priority`, which `INFO` shows only for a replica.
+    pub priority: Option<u32>,
 }
 
 impl MasterSettings {
@@ -36,6 +38,10 @@ impl MasterSettings {
                 && master.number("repl-diskless-sync-delay") >= Some(SAFE_SYNC_DELAY_S)
                 && master.number("repl-diskless-sync-max-replicas").unwrap_or(0) == 0,
             can_pause: !master.is_limited() && !master.refused.iter().any(is_denied),
+            priority: master
+                .config
+                .get("replica-priority")
+                .and_then(|text| text.parse().ok()),
             fences_scripts: !master.is_older_than([6, 2, 7]),
         })
     }

@@ -9,6 +9,7 @@
 mod deployment;
 pub mod files;
 pub mod master;
+mod rights;
 mod secrets;
 mod sentinels;
 mod servers;
@@ -25,7 +26,8 @@ use sentinel_proto::types::{HostPort, WallTime};
 
 use crate::commit::{Group, State};
 
-pub use deployment::no_recovery_token;
+pub use deployment::{no_outside_address, no_recovery_token, sentinels_on_master_host};
+pub use rights::OPTIONAL_RIGHTS;
 pub use secrets::weak_protection;
 pub use sentinels::Observer;
 
@@ -176,12 +178,45 @@ impl Finding {
     }
 }
 
+const MIGRATING: &str = "migrating";
+
+/// Replaces the findings that only say that a migration is unfinished with one that names its next step.
+pub fn note_migration(
+    findings: &mut Vec<Finding>,
+    group: &Group,
+    redis_sentinels: u32,
+    next_step: Option<&str>,
+) {
+    const SYMPTOMS: [&str; 7] = [
+        "lone",
+        "not-settled",
+        "quorum",
+        "few-sentinels",
+        "no-admin-token",
+        "sentinels-beside-master",
+        "sentinel-silent",
+    ];
+    if redis_sentinels == 0 {
+        return;
+    }
+    findings.retain(|finding| !SYMPTOMS.contains(&finding.code));
+    findings.push(Finding::new(
+        MIGRATING,
+        &group.name,
+        format!("{redis_sentinels} Redis Sentinel(s) still monitor it"),
+        "a failover that they carry out has none of the data protections",
+        next_step
+            .unwrap_or("continue the migration: stop a Redis Sentinel, and run sentinel-node with its file"),
+    ));
+}
+
 /// Whether a failover works in spite of a finding with this code.
 #[must_use]
 pub fn is_advice(code: &str) -> bool {
     matches!(
         code,
-        "not-looked-at"
+        OPTIONAL_RIGHTS
+            | MIGRATING
             | "small-backlog"
             | "early-failover"
             | "file-differs"
@@ -190,7 +225,6 @@ pub fn is_advice(code: &str) -> bool {
             | "not-in-force"
             | "open-port"
             | "short-password"
-            | "cannot-set-aside"
     )
 }
 
@@ -211,6 +245,7 @@ pub fn preflight(
             .iter()
             .flat_map(|server| servers::findings(group, server, servers)),
     );
+    findings.extend(rights::finding(group, &serving));
     findings.extend(sentinels::findings(observers, &serving, now));
     findings
 }

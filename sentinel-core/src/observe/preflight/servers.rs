@@ -46,12 +46,11 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
         }
         Access::Open => {}
     }
-    let checks: [Check; 14] = [
+    let checks: [Check; 13] = [
         is_limited,
         rejects_the_clusters_login,
         exits_during_a_copy,
-        has_skipped_checks,
-        cannot_be_copied,
+        resumes_by_number,
         forgets_its_role,
         comes_back_empty,
         has_a_small_backlog,
@@ -73,7 +72,7 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
     let refused = server
         .refused
         .iter()
-        .filter(|(command, _)| !is_lacking(command))
+        .filter(|(command, error)| !is_lacking(command) && super::rights::optional(command, error).is_none())
         .map(|(command, error)| refused(group, server, command, error));
     let checked = checks.iter().filter_map(|check| check(group, server, all));
     refused.chain(checked).collect()
@@ -163,29 +162,14 @@ fn rejects_the_clusters_login(group: &Group, server: &Surveyed, _: &[Surveyed]) 
     })
 }
 
-/// Reports skipped checks, so that they are not mistaken for passed ones.
-fn has_skipped_checks(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
-    let rights = server.missing_permissions.join(" +");
-    (!rights.is_empty()).then(|| {
+fn resumes_by_number(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    server.has_config("use-rsid-psync", "no").then(|| {
         Finding::new(
-            "not-looked-at",
+            "no-rsid-psync",
             &server.address,
-            format!("some checks were skipped: the sentinels' user lacks +{rights}"),
-            "failover still works, but problems with persistence, backlog, passwords and clocks go unnoticed",
-            format!("ACL SETUSER <auth-user> +{rights}, at least during the check"),
-        )
-    })
-}
-
-fn cannot_be_copied(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
-    let rights = server.missing_for_copies.join(" +");
-    (!rights.is_empty()).then(|| {
-        Finding::new(
-            "cannot-set-aside",
-            &server.address,
-            format!("the sentinels' user lacks +{rights}"),
-            "writes that a failover discards are not set aside",
-            format!("ACL SETUSER <auth-user> +{rights}, which lets that user read all data; or 'sentinel set-aside-max-size 0' in every sentinel's file"),
+            "it has use-rsid-psync no, so it resumes replication by its sequence number alone",
+            "after a partition, a former master keeps its own writes and lacks the new master's. A later failover to it loses those unnoticed",
+            "set 'use-rsid-psync yes' in the file of every server, and restart them",
         )
     })
 }

@@ -15,7 +15,7 @@ const STEPS = {
   "switched": "clients are told the new address",
   "closed": "the failover ends",
   "first-write": "the new master receives its first write",
-  "loss-counted": "the loss is recorded",
+  "demoted": "the old master becomes a replica",
 };
 
 const OUTCOMES = {
@@ -26,7 +26,7 @@ const OUTCOMES = {
 };
 
 /** These may come much later, and would leave no room for the others. */
-const AFTERWARDS = ["first-write", "loss-counted"];
+const AFTERWARDS = ["first-write", "demoted"];
 
 const CAUSES = {
   odown: "the master was down",

@@ -73,10 +73,27 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
             page.sample("server_held", &labels, 1);
         }
     }
+    better_priority(page, all);
     durability(page, all);
     safeguards(page, all);
     last_failover(page, reader);
     super::set_aside::write(page, reader);
+}
+
+fn better_priority(page: &mut Page, all: &[Explanation]) {
+    page.family(
+        "better_priority_available",
+        "gauge",
+        "A replica that can be promoted has a better replica-priority than the master.",
+    );
+    for why in all {
+        let labels = [("master", why.master.as_str())];
+        page.sample(
+            "better_priority_available",
+            &labels,
+            u8::from(why.preferred.is_some()),
+        );
+    }
 }
 
 fn durability(page: &mut Page, all: &[Explanation]) {
@@ -180,6 +197,16 @@ fn last_failover(page: &mut Page, reader: &Reader<'_>) {
                     seconds(to.ms_since(from)),
                 );
             }
+        }
+    }
+    page.family(
+        "last_failover_timestamp_seconds",
+        "gauge",
+        "When the last failover switched the master.",
+    );
+    for (master, closed) in switched() {
+        if let Some(at) = closed.plan.at(Step::Switched) {
+            page.sample("last_failover_timestamp_seconds", &[master], seconds(at.0));
         }
     }
     page.family(

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::mistakes;
+use super::newer::may_be_newer;
 use super::plain;
 use super::secrets::{self, MainFile};
 use super::sentinel;
@@ -79,10 +80,13 @@ fn apply(mut config: Config, lines: Vec<Line>, includes: &dyn Includes) -> Resul
         if directive == "user" {
             users.push(line);
         } else if !plain::apply(&mut config, &line)? {
-            if kind.is_none() {
+            // The limit bounds the search for misspellings.
+            let is_accepted =
+                || warned.contains(directive) || warned.len() < MAX_WARNINGS && may_be_newer(&line.words);
+            if kind.is_none() && !is_accepted() {
                 return Err(line.error(BAD_DIRECTIVE));
             }
-            let value = known::value_deserves_warning(directive, line.args());
+            let value = kind.is_none() || known::value_deserves_warning(directive, line.args());
             // Warn once per directive, however often it appears.
             if (value || known::deserves_warning(directive)) && warned.insert(directive.to_owned()) {
                 config.warnings.push(format!(

@@ -23,6 +23,42 @@ const MAX_PEERS: usize = 256;
 /// The lower limit is the default. The upper one keeps the loss of a Raft leader from delaying a failover for long.
 const ELECTION_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 800..=10_000;
 
+pub(super) const GLOBALS: [&str; 25] = [
+    "announce-ip",
+    "announce-port",
+    "deny-scripts-reconfig",
+    "sentinel-user",
+    "sentinel-pass",
+    "current-epoch",
+    "myid",
+    "resolve-hostnames",
+    "announce-hostnames",
+    "peer",
+    "stale-reads",
+    "rewrite-config",
+    "auto-recover",
+    "election-timeout",
+    "set-aside-max-size",
+    "set-aside-max-count",
+    "set-aside-max-age",
+    "set-aside-timeout",
+    "replay-switch",
+    "alone",
+    "accept-moved-data",
+    "state-config-file",
+    "outside-port",
+    "outside-address",
+    "tls-verify-hostnames",
+];
+/// The statements about a master that set none of its options.
+pub(super) const PER_MASTER: [&str; 5] = [
+    "config-epoch",
+    "leader-epoch",
+    "known-replica",
+    "known-slave",
+    "known-sentinel",
+];
+
 /// The index of each master in [`Config::masters`].
 type MasterIndexes = BTreeMap<MasterName, usize>;
 
@@ -33,7 +69,7 @@ pub(in crate::config) fn apply_all(
 ) -> Result<(), ConfigError> {
     let round = |line: &Line| match subcommand(line).as_str() {
         "monitor" => 1,
-        sub if is_global(sub) => 0,
+        sub if GLOBALS.contains(&sub) => 0,
         _ => 2,
     };
     let mut indexes = MasterIndexes::new();
@@ -57,34 +93,6 @@ fn subcommand(line: &Line) -> String {
         .unwrap_or_default()
 }
 
-fn is_global(sub: &str) -> bool {
-    matches!(
-        sub,
-        "announce-ip"
-            | "announce-port"
-            | "deny-scripts-reconfig"
-            | "sentinel-user"
-            | "sentinel-pass"
-            | "current-epoch"
-            | "myid"
-            | "resolve-hostnames"
-            | "announce-hostnames"
-            | "peer"
-            | "stale-reads"
-            | "rewrite-config"
-            | "auto-recover"
-            | "election-timeout"
-            | "set-aside-max-size"
-            | "set-aside-max-count"
-            | "set-aside-max-age"
-            | "set-aside-timeout"
-            | "replay-switch"
-            | "alone"
-            | "accept-moved-data"
-            | "state-config-file"
-    )
-}
-
 /// Arguments after the sub-command.
 fn rest(line: &Line) -> &[String] {
     line.args().get(1..).unwrap_or_default()
@@ -92,11 +100,11 @@ fn rest(line: &Line) -> &[String] {
 
 fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
     let sub = subcommand(line);
-    if sub == "peer" {
-        return peer(config, line);
-    }
-    let [value] = rest(line) else {
-        return Err(line.error(UNRECOGNIZED));
+    let value = match (sub.as_str(), rest(line)) {
+        ("peer", _) => return peer(config, line),
+        ("outside-address", _) => return outside_address(config, line),
+        (_, [value]) => value,
+        _ => return Err(line.error(UNRECOGNIZED)),
     };
     let text = || (!value.is_empty()).then(|| value.clone());
     match sub.as_str() {
@@ -137,6 +145,13 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
         _ if sub.starts_with("set-aside-") => set_aside_limit(&mut config.sentinel.set_aside, line, value)?,
         "replay-switch" => {
             config.sentinel.replay_switch = yes_no(line, value, "replay-switch option")?;
+        }
+        "outside-port" => {
+            let port: u16 = value.parse().map_err(|_| line.error("Invalid port number."))?;
+            config.sentinel.outside_port = (port > 0).then_some(port);
+        }
+        "tls-verify-hostnames" => {
+            config.tls.verifies_hostnames = yes_no(line, value, "tls-verify-hostnames option")?
         }
         "alone" => config.sentinel.alone = yes_no(line, value, "alone option")?,
         "accept-moved-data" => {
@@ -213,6 +228,29 @@ fn peer(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
     Ok(())
 }
 
+fn outside_address(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
+    let parse = |word: &String| {
+        let address: HostPort = word.parse().ok()?;
+        (address.port > 0 && word.bytes().all(|byte| byte.is_ascii_graphic())).then_some(address)
+    };
+    let addresses: Vec<_> = rest(line).iter().map(parse).collect();
+    let [Some(inside), Some(outside)] = addresses.as_slice() else {
+        return Err(
+            line.error("outside-address takes the inside and the outside address, each as host:port.")
+        );
+    };
+    match config
+        .sentinel
+        .outside_addresses
+        .insert(inside.clone(), outside.clone())
+    {
+        Some(other) if other != *outside => Err(line.error(format!(
+            "{inside} already has the outside address {other}; delete one of the lines."
+        ))),
+        _ => Ok(()),
+    }
+}
+
 fn monitor(config: &mut Config, indexes: &mut MasterIndexes, line: &Line) -> Result<(), ConfigError> {
     let [name, host, port, odown_quorum] = rest(line) else {
         return Err(line.error(UNRECOGNIZED));
@@ -276,11 +314,9 @@ fn per_master(
     let Some(master) = config.masters.get_mut(at) else {
         return Err(line.error(NO_SUCH_MASTER));
     };
-    match sub.as_str() {
-        "config-epoch" | "leader-epoch" | "known-replica" | "known-slave" | "known-sentinel" => {
-            master.learned.apply_line(line, &sub, args, hostnames)
-        }
-        _ => option(master, line, &sub, args),
+    match PER_MASTER.contains(&sub.as_str()) {
+        true => master.learned.apply_line(line, &sub, args, hostnames),
+        false => option(master, line, &sub, args),
     }
 }
 

@@ -63,7 +63,8 @@ pub(in crate::config) fn key_of(words: &[String]) -> Option<String> {
     let known = first == "include"
         || first == "requirepass-file"
         || first.starts_with("admin-")
-        || known::kind(first).is_some();
+        || known::kind(first).is_some()
+        || crate::config::reading::newer::may_be_newer(words);
     known.then(|| known::canonical(first).to_owned())
 }
 

@@ -1,4 +1,4 @@
-//! Maps the OpenSSL syntax of `tls-protocols`, `tls-ciphers` and `tls-ciphersuites` to rustls.
+//! Maps the OpenSSL syntax of `tls-protocols`, `tls-ciphers`, `tls-ciphersuites` and `tls-groups` to rustls.
 //!
 //! rustls supports TLS 1.2 and 1.3 with nine cipher suites, all of them strong, and a cipher list selects from those.
 //! A name that matches none is only a warning, because many existing lists include obsolete ciphers.
@@ -6,7 +6,7 @@
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
-use tokio_rustls::rustls::{CipherSuite, SupportedProtocolVersion};
+use tokio_rustls::rustls::{CipherSuite, NamedGroup, SupportedProtocolVersion};
 
 /// A TLS 1.2 cipher suite, with its OpenSSL name and the OpenSSL keywords that match it.
 struct Cipher {
@@ -148,6 +148,8 @@ pub struct CipherPolicy {
     ciphers: Option<Vec<CipherSuite>>,
     /// The TLS 1.3 suites. `None` enables all.
     suites: Option<Vec<CipherSuite>>,
+    /// The key exchange groups. An empty list enables all.
+    groups: Vec<NamedGroup>,
 }
 
 impl Default for CipherPolicy {
@@ -158,6 +160,7 @@ impl Default for CipherPolicy {
             tls13: true,
             ciphers: None,
             suites: None,
+            groups: Vec::new(),
         }
     }
 }
@@ -191,8 +194,36 @@ impl CipherPolicy {
         };
         provider.cipher_suites = named(&self.suites, &TLS13);
         provider.cipher_suites.extend(named(&self.ciphers, &TLS12));
+        if !self.groups.is_empty() {
+            let all = std::mem::take(&mut provider.kx_groups);
+            let named = |name: &NamedGroup| all.iter().find(|group| group.name() == *name);
+            provider.kx_groups.extend(self.groups.iter().filter_map(named));
+        }
         provider
     }
+}
+
+/// Applies `tls-groups`. `Ok(Some)` is a warning about ignored names.
+pub(crate) fn set_groups(policy: &mut CipherPolicy, value: &str) -> Result<Option<String>, String> {
+    let (mut groups, mut unknown) = (Vec::new(), Vec::new());
+    for word in words(value).flat_map(|tuple| tuple.split('/')) {
+        // These prefixes ask for a key share, and mark a group as optional.
+        let group = match word.trim_start_matches(['*', '?']).to_ascii_lowercase().as_str() {
+            "x25519" => NamedGroup::X25519,
+            "p-256" | "prime256v1" | "secp256r1" => NamedGroup::secp256r1,
+            "p-384" | "secp384r1" => NamedGroup::secp384r1,
+            _ => {
+                unknown.push(word);
+                continue;
+            }
+        };
+        groups.extend((!groups.contains(&group)).then_some(group));
+    }
+    if groups.is_empty() && !unknown.is_empty() {
+        return Err("none of these groups is supported. Supported: X25519:P-256:P-384".to_owned());
+    }
+    policy.groups = groups;
+    Ok(unsupported_warning(&unknown))
 }
 
 /// Applies `tls-protocols`. `Ok(Some)` is a warning about ignored versions.

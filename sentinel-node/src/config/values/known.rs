@@ -1,4 +1,4 @@
-//! Lists every server directive of Redis 7, Redis 8 and Valkey 8, with its value type.
+//! Lists every server directive of Redis 7, Redis 8.8 and Valkey 9.1, with its value type.
 //!
 //! Most have no effect on a sentinel. All are accepted and validated as in Redis Sentinel, so an existing file loads
 //! unchanged and an invalid one fails in the same way.
@@ -18,6 +18,11 @@ pub(in crate::config) fn kind(name: &str) -> Option<&'static Kind> {
         Alias(other) => kind(other),
         kind => Some(kind),
     }
+}
+
+/// The names of all directives.
+pub(in crate::config) fn names() -> impl Iterator<Item = &'static str> {
+    KNOWN.iter().map(|(name, _)| *name)
 }
 
 /// Whether a directive may have several values.
@@ -57,6 +62,7 @@ const KNOWN: &[(&str, Kind)] = &[
     ("acllog-max-len", Number(0, i64::MAX)),
     ("active-defrag-cycle-max", Number(1, 99)),
     ("active-defrag-cycle-min", Number(1, 99)),
+    ("active-defrag-cycle-us", Number(i64::MIN, i64::MAX)),
     ("active-defrag-ignore-bytes", Memory(1)),
     ("active-defrag-max-scan-fields", Number(1, i64::MAX)),
     ("active-defrag-threshold-lower", Number(0, 1000)),
@@ -66,7 +72,9 @@ const KNOWN: &[(&str, Kind)] = &[
     ("activerehashing", Flag),
     ("always-show-logo", Flag),
     ("aof-disable-auto-gc", Flag),
+    ("aof-load-corrupt-tail-max-size", Text),
     ("aof-load-truncated", Flag),
+    ("aof-rewrite-cpulist", Text),
     ("aof-rewrite-incremental-fsync", Flag),
     ("aof-timestamp-enabled", Flag),
     ("aof-use-rdb-preamble", Flag),
@@ -75,12 +83,17 @@ const KNOWN: &[(&str, Kind)] = &[
     ("appendfilename", FileName("appendfilename", "filename")),
     ("appendfsync", OneOf(&["everysec", "always", "no"])),
     ("appendonly", Flag),
+    ("array-slice-size", Number(i64::MIN, i64::MAX)),
+    ("array-sparse-kmax", Number(i64::MIN, i64::MAX)),
+    ("array-sparse-kmin", Number(i64::MIN, i64::MAX)),
     ("auto-aof-rewrite-min-size", Memory(0)),
     ("auto-aof-rewrite-percentage", Number(0, INT)),
     ("availability-zone", Text),
+    ("bgsave-cpulist", Text),
     ("bgsave_cpulist", Text),
     ("bind", Words(0)),
     ("bind-source-addr", Text),
+    ("bio-cpulist", Text),
     ("bio_cpulist", Text),
     ("busy-reply-threshold", Number(0, i64::MAX)),
     ("client-output-buffer-limit", BufferLimit),
@@ -103,6 +116,7 @@ const KNOWN: &[(&str, Kind)] = &[
     ("cluster-blacklist-ttl", Number(i64::MIN, i64::MAX)),
     ("cluster-compatibility-sample-ratio", Number(i64::MIN, i64::MAX)),
     ("cluster-config-file", Text),
+    ("cluster-config-save-behavior", Text),
     ("cluster-databases", Number(1, INT)),
     ("cluster-enabled", Flag),
     ("cluster-link-sendbuf-limit", Memory(0)),
@@ -123,7 +137,12 @@ const KNOWN: &[(&str, Kind)] = &[
         "cluster-slave-validity-factor",
         Alias("cluster-replica-validity-factor"),
     ),
+    ("cluster-slot-migration-handoff-max-lag-bytes", Text),
     ("cluster-slot-migration-log-max-len", Number(i64::MIN, i64::MAX)),
+    (
+        "cluster-slot-migration-write-pause-timeout",
+        Number(i64::MIN, i64::MAX),
+    ),
     ("cluster-slot-stats-enabled", Flag),
     ("commandlog-execution-slower-than", Number(i64::MIN, i64::MAX)),
     ("commandlog-large-reply-max-len", Number(i64::MIN, i64::MAX)),
@@ -216,6 +235,8 @@ const KNOWN: &[(&str, Kind)] = &[
             "allkeys-lfu",
             "allkeys-random",
             "noeviction",
+            "volatile-lrm",
+            "allkeys-lrm",
         ]),
     ),
     ("maxmemory-samples", Number(1, 64)),
@@ -280,6 +301,7 @@ const KNOWN: &[(&str, Kind)] = &[
     ("requirepass", Text),
     ("sanitize-dump-payload", OneOf(&["no", "yes", "clients"])),
     ("save", Save),
+    ("server-cpulist", Text),
     ("server_cpulist", Text),
     ("set-max-intset-entries", Number(0, i64::MAX)),
     ("set-max-listpack-entries", Number(0, i64::MAX)),
@@ -303,10 +325,14 @@ const KNOWN: &[(&str, Kind)] = &[
     ("slave-serve-stale-data", Alias("replica-serve-stale-data")),
     ("slaveof", Alias("replicaof")),
     ("slot-migration-max-failover-repl-bytes", Memory(0)),
+    ("slowlog-entry-max-argc", Number(i64::MIN, i64::MAX)),
+    ("slowlog-entry-max-string-len", Text),
     ("slowlog-log-slower-than", Number(-1, i64::MAX)),
     ("slowlog-max-len", Number(0, i64::MAX)),
     ("socket-mark-id", Number(0, u32::MAX as i64)),
     ("stop-writes-on-bgsave-error", Flag),
+    ("stream-idmp-duration", Number(i64::MIN, i64::MAX)),
+    ("stream-idmp-maxsize", Number(i64::MIN, i64::MAX)),
     ("stream-node-max-bytes", Memory(0)),
     ("stream-node-max-entries", Number(0, i64::MAX)),
     ("supervised", OneOf(&["upstart", "systemd", "auto", "no"])),
@@ -334,6 +360,8 @@ const KNOWN: &[(&str, Kind)] = &[
     ("tls-client-key-file-pass", Text),
     ("tls-cluster", Flag),
     ("tls-dh-params-file", Text),
+    ("tls-expected-peer-name", Text),
+    ("tls-groups", Text),
     ("tls-key-file", Text),
     ("tls-key-file-pass", Text),
     ("tls-port", Number(0, 65_535)),

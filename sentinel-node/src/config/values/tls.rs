@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use tokio_rustls::rustls::pki_types::ServerName;
+
 use super::ciphers::{self, CipherPolicy};
 use super::lines::{ConfigError, Line, integer, is_yes, port, value};
 use super::types::Config;
@@ -49,6 +51,10 @@ pub struct TlsConfig {
     pub ca_dir: Option<PathBuf>,
     /// `tls-auth-clients`.
     pub auth_clients: AuthClients,
+    /// `tls-expected-peer-name`: the certificate of a server or another sentinel must have one of these names.
+    pub expected_names: Vec<ServerName<'static>>,
+    /// `sentinel tls-verify-hostnames`: without expected names, it must have the name or IP that was dialled.
+    pub verifies_hostnames: bool,
     /// The versions and suites that `tls-protocols`, `tls-ciphers` and `tls-ciphersuites` enable.
     pub cipher_policy: CipherPolicy,
     /// `tls-prefer-server-ciphers`.
@@ -75,6 +81,8 @@ impl Default for TlsConfig {
             ca_file: None,
             ca_dir: None,
             auth_clients: AuthClients::Required,
+            expected_names: Vec::new(),
+            verifies_hostnames: false,
             cipher_policy: CipherPolicy::default(),
             prefer_server_ciphers: false,
             session_caching: true,
@@ -141,6 +149,17 @@ pub(in crate::config) fn apply(config: &mut Config, line: &Line) -> Result<bool,
         "tls-ciphersuites" => {
             let ignored = ciphers::set_suites(&mut tls.cipher_policy, value(line)?);
             record_outcome(config, line, ignored);
+        }
+        "tls-groups" => {
+            let ignored = ciphers::set_groups(&mut tls.cipher_policy, value(line)?);
+            record_outcome(config, line, ignored);
+        }
+        "tls-expected-peer-name" => {
+            let names = value(line)?
+                .split_terminator(' ')
+                .map(|name| name.to_owned().try_into());
+            let remedy = "tls-expected-peer-name takes host names or IP addresses, separated by one space";
+            tls.expected_names = names.collect::<Result<_, _>>().map_err(|_| line.error(remedy))?;
         }
         "tls-dh-params-file" => {
             if path(line)?.is_some() {

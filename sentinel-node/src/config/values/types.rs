@@ -17,6 +17,10 @@ use super::log::{LogStyle, SyslogConfig};
 use super::secret::Secret;
 use super::tls::TlsConfig;
 
+/// The default admin port is this far above the client port. A much larger offset would reach the ephemeral ports, from 32768,
+/// which outgoing connections may hold.
+pub(crate) const ADMIN_PORT_OFFSET: u16 = 1_000;
+
 /// `loglevel`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum LogLevel {
@@ -189,6 +193,10 @@ pub struct SentinelConfig {
     pub sentinel_pass: Option<String>,
     /// `peer` lines in file order.
     pub peers: Vec<HostPort>,
+    /// `outside-port`.
+    pub outside_port: Option<u16>,
+    /// The `outside-address` lines, by inside address.
+    pub outside_addresses: std::collections::BTreeMap<HostPort, HostPort>,
     /// `stale-reads`.
     pub stale_reads: StaleReads,
     /// `rewrite-config yes` or `no`; `None` is `auto`.
@@ -402,8 +410,7 @@ impl Config {
             Some(0) => None,
             Some(port) => Some(port),
             None if self.main_port() == 0 => None,
-            // A much larger offset would reach the ephemeral ports, from 32768, which outgoing connections may hold.
-            None => self.main_port().checked_add(1_000),
+            None => self.main_port().checked_add(ADMIN_PORT_OFFSET),
         }
     }
 

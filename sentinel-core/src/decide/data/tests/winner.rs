@@ -17,6 +17,7 @@ const SETTINGS: MasterSettings = MasterSettings {
     delays_full_syncs: false,
     can_pause: true,
     fences_scripts: true,
+    priority: None,
 };
 
 impl World {

@@ -52,6 +52,12 @@ impl Safeguard {
         self.state == PAUSING
     }
 
+    /// Whether the master refuses the command that it needs.
+    #[must_use]
+    pub fn cannot_pause(&self) -> bool {
+        self.state == CANNOT_PAUSE
+    }
+
     /// What `check` says about it, unless it is in force.
     #[must_use]
     pub fn finding(&self, group: &Group) -> Option<Finding> {
