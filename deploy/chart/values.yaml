@@ -2,6 +2,14 @@
 image: sentinel-node:0.6.0
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
+# Of the global values, the chart uses these two. The registry replaces that of every image below.
+global: { imageRegistry: "", imagePullSecrets: [] }
+
+# The prefix of all names, instead of the release's name, and the label app.kubernetes.io/name. Neither can change later.
+fullnameOverride: ""
+nameOverride: ""
+# Labels for all objects and pods.
+commonLabels: {}
 
 # The name by which clients ask the sentinels for the master.
 masterName: mymaster
@@ -22,6 +30,8 @@ auth:
   # Add discovery-password for applications that ask the sentinels, and reader-token for the ServiceMonitor.
   # If empty, the chart creates one.
   existingSecret: ""
+  # Your Secret's own names for those keys, such as { redis-password: password }.
+  existingSecretKeys: {}
   # A directory with one file for each of those keys, which you mount into every pod: see docs/KUBERNETES.md.
   # If set, the chart creates no Secret.
   directory: ""
@@ -64,6 +74,7 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 sidecars: []
+initContainers: []
 
 # On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
@@ -89,6 +100,9 @@ sentinel:
   storage: 1Gi
   storageClass: ""
   resources: { requests: { cpu: 50m, memory: 64Mi } }
+  # Timings, such as { timeoutSeconds: 5, failureThreshold: 6 }. The proxy has both too, and the servers have a readinessProbe.
+  livenessProbe: {}
+  readinessProbe: {}
 
 redis:
   # A Debian-based Redis or Valkey image: the sentinel-node program runs inside it. An older version may not load a newer one's data.
@@ -109,11 +123,24 @@ proxy:
   # 0 omits the proxy and its Services.
   replicas: 2
   maxConnections: 10000
+  # These also take nodePort, loadBalancerSourceRanges and externalTrafficPolicy.
   service: { type: ClusterIP, annotations: {} }
   replicaService: { type: ClusterIP, annotations: {} }
   # A replica that is further behind gets no clients.
   replicaMaxLagBytes: 1048576
   resources: { requests: { cpu: 100m, memory: 64Mi } }
+
+# One Service for each pod, for Sentinel clients outside the cluster: see docs/KUBERNETES.md.
+outside:
+  # NodePort or LoadBalancer. If empty, nothing is exposed.
+  type: ""
+  # The host:port at which those clients reach each pod, in the pods' order. Its port becomes the Service's port or node port.
+  sentinels: []
+  servers: []
+  # {host} stands for each Service's host, for example to request its IP or DNS name.
+  annotations: {}
+  loadBalancerSourceRanges: []
+  externalTrafficPolicy: ""
 
 networkPolicy:
   enabled: false

@@ -4,7 +4,7 @@ because `helm upgrade --reuse-values` does not add the defaults of a newer chart
 */}}
 
 {{- define "sentinel.name" -}}
-{{ (first .).Release.Name | trunc 43 | trimSuffix "-" }}-{{ last . }}
+{{ (first .).Values.fullnameOverride | default (first .).Release.Name | trunc 43 | trimSuffix "-" }}-{{ last . }}
 {{- end }}
 
 {{- define "sentinel.domain" -}}
@@ -16,11 +16,52 @@ because `helm upgrade --reuse-values` does not add the defaults of a newer chart
 {{- end }}
 
 {{- define "sentinel.releaseLabels" -}}
-{{ dict "app.kubernetes.io/name" .Chart.Name "app.kubernetes.io/instance" .Release.Name | toJson }}
+{{ dict "app.kubernetes.io/name" (.Values.nameOverride | default .Chart.Name) "app.kubernetes.io/instance" .Release.Name | toJson }}
 {{- end }}
 
 {{- define "sentinel.labels" -}}
 {{ set (include "sentinel.releaseLabels" (first .) | fromJson) "app.kubernetes.io/component" (last .) | toJson }}
+{{- end }}
+
+{{/* The labels of an object, as opposed to a selector. */}}
+{{- define "sentinel.objectLabels" -}}
+{{ merge (include "sentinel.labels" . | fromJson) ((first .).Values.commonLabels | default dict) | toJson }}
+{{- end }}
+
+{{- define "sentinel.metadata" -}}
+{ name: {{ include "sentinel.name" . }}, labels: {{ include "sentinel.objectLabels" . }} }
+{{- end }}
+
+{{/* Takes (root context, image). global.imageRegistry replaces the image's own registry. */}}
+{{- define "sentinel.image" -}}
+{{- $image := last . }}
+{{- with ((first .).Values.global).imageRegistry }}
+{{- $image = printf "%s/%s" (trimSuffix "/" .) (regexReplaceAll "^([^/]*[.:][^/]*|localhost)/" $image "") }}
+{{- end }}
+{{- quote $image }}
+{{- end }}
+
+{{/* Takes (root context, key). An alternate's key follows that of its password. */}}
+{{- define "sentinel.secretKey" -}}
+{{- $key := trimSuffix "-alternate" (last .) -}}
+{{ get ((first .).Values.auth.existingSecretKeys | default dict) $key | default $key }}{{ trimPrefix $key (last .) }}
+{{- end }}
+
+{{/* The fields of a Service that say who can reach it. Takes its values. */}}
+{{- define "sentinel.exposure" -}}
+type: {{ .type | default "ClusterIP" }}
+{{- range $key, $value := pick . "loadBalancerSourceRanges" "externalTrafficPolicy" }}
+{{- if $value }}
+{{ $key }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* A probe's timings. Takes (the user's values, the defaults). */}}
+{{- define "sentinel.probe" -}}
+{{- $timings := last . }}
+{{- range $key, $value := first . }}{{ $_ := set $timings $key $value }}{{ end }}
+{{- toYaml $timings }}
 {{- end }}
 
 {{- define "sentinel.secretName" -}}

@@ -14,7 +14,7 @@
 {{- $values := (first .).Values }}
 {{- $own := include "sentinel.settings" . | fromJson }}
 {{- $checksum := list (last .) $values.auth $values.tls | toJson | sha256sum -}}
-labels: {{ merge (include "sentinel.labels" (initial .) | fromJson) ($own.podLabels | default dict) | toJson }}
+labels: {{ merge (include "sentinel.labels" (initial .) | fromJson) ($own.podLabels | default dict) ($values.commonLabels | default dict) | toJson }}
 annotations: {{ merge (dict "checksum/config" $checksum) ($own.podAnnotations | default dict) | toJson }}
 {{- end }}
 
@@ -26,10 +26,16 @@ annotations: {{ merge (dict "checksum/config" $checksum) ($own.podAnnotations | 
 {{- $volumes := concat (last .) ($own.extraVolumes | default list) }}
 {{- if ($root.Values.tls).enabled }}
 {{- $volumes = append $volumes (dict "name" "tls" "secret" (dict "secretName" $root.Values.tls.existingSecret)) }}
-{{- end -}}
+{{- end }}
+{{- range ($root.Values.global).imagePullSecrets }}
+{{- $_ := set $own "imagePullSecrets" (append ($own.imagePullSecrets | default list) (kindIs "string" . | ternary (dict "name" .) .)) }}
+{{- end }}
+{{- $first := eq (index . 1) "test" | ternary list ($own.initContainers | default list) }}
+{{- if has (index . 1) (list "redis" "backup") }}{{ $first = append $first (include "sentinel.tools" $root | fromYaml) }}{{ end }}
+{{- $_ := set $own "initContainers" $first -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" "serviceAccountName" }}
+{{- range $key := list "imagePullSecrets" "initContainers" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" "serviceAccountName" }}
 {{- with get $own $key }}
 {{ $key }}: {{ toJson . }}
 {{- end }}
@@ -88,7 +94,7 @@ securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true
   env:
     {{- range $name, $key := include "sentinel.secrets" . | fromJson }}
     {{- if not $root.Values.auth.directory }}
-    - { name: {{ $name }}, valueFrom: { secretKeyRef: { name: {{ include "sentinel.secretName" $root }}, key: {{ trimSuffix "?" $key }}, optional: {{ hasSuffix "?" $key }} } } }
+    - { name: {{ $name }}, valueFrom: { secretKeyRef: { name: {{ include "sentinel.secretName" $root }}, key: {{ include "sentinel.secretKey" (list $root (trimSuffix "?" $key)) | quote }}, optional: {{ hasSuffix "?" $key }} } } }
     {{- else if eq $name "SENTINEL_ADMIN_TOKEN" }}
     - { name: SENTINEL_ADMIN_TOKEN_FILE, value: {{ $root.Values.auth.directory }}/{{ $key }} }
     {{- end }}
@@ -117,11 +123,10 @@ securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true
 
 {{/* Copies sentinel-node into the volume "tools", for the Redis image. Takes the root context. */}}
 {{- define "sentinel.tools" -}}
-initContainers:
-  - name: tools
-    image: {{ quote .Values.image }}
-    command: [install, /usr/local/bin/sentinel-node, /tools/]
-    resources: {{ toJson .Values.sentinel.resources }}
-    volumeMounts: [{ name: tools, mountPath: /tools }]
-    {{- include "sentinel.anyContainer" . | nindent 4 }}
+name: tools
+image: {{ include "sentinel.image" (list . .Values.image) }}
+command: [install, /usr/local/bin/sentinel-node, /tools/]
+resources: {{ toJson .Values.sentinel.resources }}
+volumeMounts: [{ name: tools, mountPath: /tools }]
+{{- include "sentinel.anyContainer" . }}
 {{- end }}

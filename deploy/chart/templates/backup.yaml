@@ -4,7 +4,7 @@
 {{- if not .Values.backup.existingClaim }}
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: { name: {{ $claim }}, annotations: { helm.sh/resource-policy: keep } }
+metadata: { name: {{ $claim }}, labels: {{ include "sentinel.objectLabels" $this }}, annotations: { helm.sh/resource-policy: keep } }
 spec:
   {{- include "sentinel.claim" .Values.backup | nindent 2 }}
 {{- end }}
@@ -17,7 +17,7 @@ spec:
 ---
 apiVersion: batch/v1
 kind: CronJob
-metadata: { name: {{ include "sentinel.name" (list $ $task) }} }
+metadata: {{ include "sentinel.metadata" (list $ $task) }}
 spec:
   {{- if eq $task "backup" }}
   schedule: {{ $.Values.backup.schedule | default "0 3 * * *" | quote }}
@@ -36,10 +36,9 @@ spec:
         spec:
           restartPolicy: Never
           {{- include "sentinel.pod" (append $this $volumes) | nindent 10 }}
-          {{- include "sentinel.tools" $ | nindent 10 }}
           containers:
             - name: {{ $task }}
-              image: {{ quote $.Values.redis.image }}
+              image: {{ include "sentinel.image" (list $ $.Values.redis.image) }}
               command:
                 - sh
                 - -ec

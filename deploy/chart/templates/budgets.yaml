@@ -3,7 +3,7 @@
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata: { name: {{ include "sentinel.name" (list $ .) }} }
+metadata: {{ include "sentinel.metadata" (list $ .) }}
 spec:
   maxUnavailable: 1
   selector: { matchLabels: {{ include "sentinel.labels" (list $ .) }} }

@@ -22,7 +22,7 @@
 {{- end }}
 apiVersion: v1
 kind: ConfigMap
-metadata: { name: {{ include "sentinel.name" (list . "config") }} }
+metadata: {{ include "sentinel.metadata" (list . "config") }}
 data:
   sentinel.conf: |
     dir /data
@@ -50,6 +50,15 @@ data:
     # The servers wait for the sentinels, so the sentinels cannot discover each other through them.
     {{- range include "sentinel.pods" $sentinel | trim | splitList " " }}
     sentinel peer {{ . }}.{{ include "sentinel.domain" $sentinel }} 26379
+    {{- end }}
+    {{- if (.Values.outside).type }}
+    sentinel outside-port 26380
+    {{- range $index, $address := .Values.outside.sentinels }}
+    sentinel outside-address {{ include "sentinel.name" $sentinel }}-{{ $index }}.{{ include "sentinel.domain" $sentinel }}:26379 {{ $address }}
+    {{- end }}
+    {{- range $index, $address := .Values.outside.servers }}
+    sentinel outside-address {{ include "sentinel.name" $redis }}-{{ $index }}.{{ include "sentinel.domain" $redis }}:6379 {{ $address }}
+    {{- end }}
     {{- end }}
     {{- .Values.sentinel.config | default "" | nindent 4 }}
   redis.conf: |

@@ -5,13 +5,13 @@
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata: { name: {{ $name }}, labels: {{ .labels | default dict | toJson }} }
+metadata: { name: {{ $name }}, labels: {{ merge dict (.labels | default dict) ($.Values.commonLabels | default dict) | toJson }} }
 spec:
   selector: { matchLabels: {{ include "sentinel.releaseLabels" $ }} }
   endpoints:
     - port: admin
       interval: {{ $interval }}
-      authorization: { credentials: { name: {{ include "sentinel.secretName" $ }}, key: reader-token } }
+      authorization: { credentials: { name: {{ include "sentinel.secretName" $ }}, key: {{ include "sentinel.secretKey" (list $ "reader-token") | quote }} } }
       {{- if ($.Values.tls).enabled }}
       scheme: https
       tlsConfig:
@@ -35,7 +35,7 @@ spec:
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata: { name: {{ $name }}, labels: {{ .labels | default dict | toJson }} }
+metadata: { name: {{ $name }}, labels: {{ merge dict (.labels | default dict) ($.Values.commonLabels | default dict) | toJson }} }
 spec:
   {{- toYaml $rules | nindent 2 }}
 {{- end }}

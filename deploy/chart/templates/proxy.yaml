@@ -1,31 +1,23 @@
 {{- if .Values.proxy.replicas }}
 {{- $this := list . "proxy" }}
 {{- $sentinel := list . "sentinel" }}
+{{- range $name, $service := dict "master" .Values.proxy.service "replicas" .Values.proxy.replicaService }}
+{{- $service = $service | default dict }}
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "sentinel.name" (list . "master") }}
-  labels: {{ include "sentinel.labels" $this }}
-  annotations: {{ (.Values.proxy.service).annotations | default dict | toJson }}
+  name: {{ include "sentinel.name" (list $ $name) }}
+  labels: {{ include "sentinel.objectLabels" $this }}
+  annotations: {{ $service.annotations | default dict | toJson }}
 spec:
-  type: {{ (.Values.proxy.service).type | default "ClusterIP" }}
+  {{- include "sentinel.exposure" $service | nindent 2 }}
   selector: {{ include "sentinel.labels" $this }}
-  ports: [{ name: redis, port: 6379 }]
+  ports: [{ name: redis, port: 6379{{ if eq $name "replicas" }}, targetPort: 6380{{ end }}{{ with $service.nodePort }}, nodePort: {{ int . }}{{ end }} }]
 ---
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ include "sentinel.name" (list . "replicas") }}
-  labels: {{ include "sentinel.labels" $this }}
-  annotations: {{ (.Values.proxy.replicaService).annotations | default dict | toJson }}
-spec:
-  type: {{ (.Values.proxy.replicaService).type | default "ClusterIP" }}
-  selector: {{ include "sentinel.labels" $this }}
-  ports: [{ name: redis, port: 6379, targetPort: 6380 }]
----
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
-metadata: { name: {{ include "sentinel.name" $this }} }
+metadata: {{ include "sentinel.metadata" $this }}
 spec:
   replicas: {{ .Values.proxy.replicas }}
   selector: { matchLabels: {{ include "sentinel.labels" $this }} }
@@ -38,7 +30,7 @@ spec:
       {{- include "sentinel.pod" (append $this list) | nindent 6 }}
       containers:
         - name: proxy
-          image: {{ quote .Values.image }}
+          image: {{ include "sentinel.image" (list . .Values.image) }}
           command:
             - sentinel-node
             - proxy
@@ -72,8 +64,12 @@ spec:
           ports: [{ name: redis, containerPort: 6379 }, { name: replicas, containerPort: 6380 }, { name: http, containerPort: 7379 }]
           # New connections arrive until every node has removed this pod from the Service.
           lifecycle: { preStop: { exec: { command: [sleep, "5"] } } }
-          livenessProbe: { httpGet: { path: /healthz, port: 7379 }, timeoutSeconds: 5 }
+          livenessProbe:
+            httpGet: { path: /healthz, port: 7379 }
+            {{- include "sentinel.probe" (list .Values.proxy.livenessProbe (dict "timeoutSeconds" 5)) | nindent 12 }}
           # /readyz fails on all proxies during a failover. They must stay in the Service to hold new connections.
-          readinessProbe: { httpGet: { path: /readyz, port: 7379 }, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 30 }
+          readinessProbe:
+            httpGet: { path: /readyz, port: 7379 }
+            {{- include "sentinel.probe" (list .Values.proxy.readinessProbe (dict "periodSeconds" 2 "timeoutSeconds" 2 "failureThreshold" 30)) | nindent 12 }}
         {{- include "sentinel.container" (list . "proxy" list) | nindent 8 }}
 {{- end }}

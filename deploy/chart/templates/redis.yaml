@@ -2,7 +2,7 @@
 {{- $isTls := (.Values.tls).enabled }}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: { name: {{ include "sentinel.name" $this }} }
+metadata: {{ include "sentinel.metadata" $this }}
 spec:
   {{- include "sentinel.statefulSet" $this | nindent 2 }}
   template:
@@ -12,10 +12,9 @@ spec:
       {{- $config := dict "name" "config" "configMap" (dict "name" (include "sentinel.name" (list . "config"))) }}
       {{- include "sentinel.pod" (append $this (list $config (dict "name" "tools" "emptyDir" dict))) | nindent 6 }}
       terminationGracePeriodSeconds: {{ add .Values.redis.drainSeconds 60 }}
-      {{- include "sentinel.tools" . | nindent 6 }}
       containers:
         - name: redis
-          image: {{ quote .Values.redis.image }}
+          image: {{ include "sentinel.image" (list . .Values.redis.image) }}
           # boot-role runs here because init containers do not run again when a container restarts.
           command:
             - sh
@@ -55,18 +54,16 @@ spec:
                   fi
                   {{- end }}
                   redis-cli{{ if $isTls }} -s /tools/redis.sock{{ end }} INFO replication | grep -qE "^(role:master|master_link_status:up)"
-            initialDelaySeconds: {{ include "sentinel.dnsCacheSeconds" . }}
-            periodSeconds: 2
-            timeoutSeconds: 2
+            {{- include "sentinel.probe" (list .Values.redis.readinessProbe (dict "initialDelaySeconds" (include "sentinel.dnsCacheSeconds" . | int) "periodSeconds" 2 "timeoutSeconds" 2)) | nindent 12 }}
         {{- include "sentinel.container" (list . "redis" (list "data" "config" "tools")) | nindent 8 }}
         {{- with (.Values.monitoring).exporter }}
         {{- if .enabled }}
         - name: exporter
-          image: {{ required "set monitoring.exporter.image" .image | quote }}
+          image: {{ include "sentinel.image" (list $ (required "set monitoring.exporter.image" .image)) }}
           ports: [{ name: metrics, containerPort: 9121 }]
           env:
             - { name: REDIS_ADDR, value: "{{ if $isTls }}unix:///tools/redis.sock{{ else }}redis://127.0.0.1:6379{{ end }}" }
-            - { name: REDIS_PASSWORD, valueFrom: { secretKeyRef: { name: {{ include "sentinel.secretName" $ }}, key: redis-password } } }
+            - { name: REDIS_PASSWORD, valueFrom: { secretKeyRef: { name: {{ include "sentinel.secretName" $ }}, key: {{ include "sentinel.secretKey" (list $ "redis-password") | quote }} } } }
           resources: {{ toJson .resources }}
           volumeMounts: [{ name: tools, mountPath: /tools }]
           {{- include "sentinel.anyContainer" $ | nindent 10 }}

@@ -6,6 +6,9 @@
 {{- if and .Values.auth.directory (not .Values.auth.existingSecret) (or ($monitoring.exporter).enabled ($monitoring.serviceMonitor).enabled) }}
 {{- fail "the exporter and the ServiceMonitor cannot read auth.directory: also set auth.existingSecret, with redis-password and reader-token" }}
 {{- end }}
+{{- if and .Values.auth.existingSecretKeys (not .Values.auth.existingSecret) }}
+{{- fail "auth.existingSecretKeys names the keys of your own Secret: also set auth.existingSecret" }}
+{{- end }}
 {{- if not (or .Values.auth.existingSecret .Values.auth.directory) }}
 {{- $name := include "sentinel.secretName" . }}
 {{- $stored := dict }}
@@ -15,6 +18,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
+  labels: {{ include "sentinel.objectLabels" (list . "auth") }}
   # The volumes outlive the release, so their passwords must too.
   annotations: { helm.sh/resource-policy: keep }
 data:

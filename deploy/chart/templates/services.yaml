@@ -6,7 +6,7 @@
 ---
 apiVersion: v1
 kind: Service
-metadata: { name: {{ include "sentinel.name" $this }}, labels: {{ include "sentinel.labels" $this }} }
+metadata: {{ include "sentinel.metadata" $this }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

@@ -3,14 +3,14 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "sentinel.name" $this }}
-  labels: {{ merge (include "sentinel.labels" $this | fromJson) (.Values.podLabels | default dict) | toJson }}
+  labels: {{ merge (include "sentinel.objectLabels" $this | fromJson) (.Values.podLabels | default dict) | toJson }}
   annotations: { helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation }
 spec:
   restartPolicy: Never
   {{- include "sentinel.pod" (append $this list) | nindent 2 }}
   containers:
     - name: test
-      image: {{ quote .Values.image }}
+      image: {{ include "sentinel.image" (list . .Values.image) }}
       command:
         - sh
         - -ec
