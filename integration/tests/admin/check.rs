@@ -175,10 +175,7 @@ fn the_documented_acl_user_gets_no_unreported_denials() {
                 "SECRET",
             ],
         )?;
-        expect_findings(
-            cluster,
-            &["not-looked-at", "not-looked-at", "not-looked-at", "open-port"],
-        )?;
+        expect_findings(cluster, &["optional-rights", "open-port"])?;
         let reported = cli(cluster, 0, &["check"], "")?;
         ensure!(reported.status == 3, "{reported:?}");
         on_all(cluster, "ACL SETUSER sentinel +config|get")?;
@@ -196,9 +193,9 @@ fn the_documented_acl_user_gets_no_unreported_denials() {
 fn check_missing_permissions(cluster: &Cluster, port: u16) -> Result<()> {
     for (permission, code) in [
         ("config|rewrite", "no-right"),
-        ("client|list", "no-right"),
-        ("config|get", "not-looked-at"),
-        ("time", "not-looked-at"),
+        ("client|list", "optional-rights"),
+        ("config|get", "optional-rights"),
+        ("time", "optional-rights"),
     ] {
         server_ok(cluster, port, &format!("ACL SETUSER default -{permission}"))?;
         expect_remedy(cluster, code, &format!("+{permission}"))?;

@@ -69,7 +69,7 @@ fn the_outside_port_names_only_outside_addresses() -> Result<()> {
         ("SENTINEL REPLICAS mymaster", "db.example:7001"),
         ("SENTINEL SENTINELS mymaster", "7102"),
         ("INFO", "address=db.example:7000"),
-        ("SENTINEL INFO-CACHE", "main port"),
+        ("SENTINEL INFO-CACHE mymaster", "main port"),
         ("SENTINEL FAILOVER mymaster", "main port"),
         ("CLIENT LIST", "main port"),
     ] {

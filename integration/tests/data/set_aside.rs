@@ -537,7 +537,7 @@ fn check_and_an_event_name_a_missing_right() {
         ensure!(
             sentinelctl(cluster, 0, &["check"])?
                 .text
-                .contains("+replconf +psync")
+                .contains("+psync +replconf")
         );
         expect_failure(cluster, "refused", "+psync")
     });

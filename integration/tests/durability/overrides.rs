@@ -77,6 +77,14 @@ fn writes_after_an_override_are_guaranteed_again() {
         group.world.wait_attached(master, 2)?;
         group.cut(master, lagging);
         group.start_writers()?;
+        // The master got a new replication ID when its first replica attached.
+        let id = group.world.servers[master].info("replication")?["master_replid"].clone();
+        wait("the log has that ID", || {
+            contains(
+                &group.admin_json(&format!("/v1/masters/{GROUP}"))?["lineage"]["replication_ids"],
+                &id,
+            )
+        })?;
         group.kill(master)?;
         group.expect_blocked(master, &unreachable)?;
         group.relays[isolated].heal();

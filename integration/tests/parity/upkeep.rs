@@ -248,7 +248,7 @@ fn all_commands_agree_and_their_remedies_work() -> Result<()> {
         d.cli(0, &["auto", "off", GROUP], 0)?;
         await_remedy(d, &format!("sentinelctl auto on {GROUP}"))?;
         d.sentinel_command(0, "SET", &["auto-failover", "yes"])?;
-        ensure!(d.cli(0, &["set", GROUP, "quorum=9"], 0)?.contains("Warning"));
+        ensure!(d.cli(0, &["set", GROUP, "quorum=9"], 3)?.contains("Warning"));
         await_remedy(d, &format!("sentinelctl set {GROUP} quorum=N"))?;
         d.sentinel_command(0, "SET", &["quorum", "2"])?;
         d.kill_sentinels(&[1, 2]);

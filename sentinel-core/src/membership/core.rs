@@ -22,7 +22,7 @@ use super::snapshot::{self, ClusterSnapshot};
 use super::succession::Supporter;
 use super::types::{Effect, Input, Local, RaftFacts, Request, Topic};
 use super::{admission, explain, follow, statement};
-use crate::commit::Member;
+use crate::commit::{Member, State};
 use crate::time::{MonoTime, WallTime};
 
 /// The membership state machine of one node. It does no IO, and returns effects for the caller to run.
@@ -361,9 +361,16 @@ impl MembershipCore {
     /// The stored votes that still matter.
     #[must_use]
     pub fn votes(&self) -> Votes {
-        let open = self.known.open_votes();
+        let open = self.known.migration.open_votes(&self.known.raft.state);
         open.map(|(group, vote, _)| (group.name.clone(), vote.clone()))
             .collect()
+    }
+
+    /// The masters for which `state` lacks the switch that this sentinel has voted for.
+    #[must_use]
+    pub fn voted_ahead_of(&self, state: &State) -> Vec<MasterName> {
+        let open = self.known.migration.open_votes(state);
+        open.map(|(group, _, _)| group.name.clone()).collect()
     }
 
     /// The masters whose failover this sentinel leaves to the Redis Sentinels.

@@ -13,7 +13,7 @@ use super::MAX_MEMBERS;
 use super::knowledge::Knowledge;
 use super::succession::has_lost_majority;
 use super::types::Dialled;
-use crate::commit::Group;
+use crate::commit::{Group, State};
 use crate::time::{MonoTime, WallTime};
 
 /// With more of ours, both sides of a partition could promote a replica.
@@ -53,6 +53,17 @@ pub(super) struct Migration {
 }
 
 impl Migration {
+    /// The votes whose switch `state` does not have. They must outlast a restart.
+    pub(super) fn open_votes<'a>(
+        &'a self,
+        state: &'a State,
+    ) -> impl Iterator<Item = (&'a Group, &'a Vote, MonoTime)> {
+        self.votes.iter().filter_map(|(name, (vote, at))| {
+            let group = state.groups.get(name)?;
+            (group.config_epoch < vote.failover_epoch).then_some((&**group, vote, *at))
+        })
+    }
+
     pub(super) fn record_votes(&mut self, votes: Votes, now: MonoTime) {
         self.votes
             .extend(votes.into_iter().map(|(name, vote)| (name, (vote, now))));
@@ -102,6 +113,10 @@ impl Knowledge {
             .collect();
         let is_counted = |address: &HostPort| {
             self.is_own_address(address)
+                || self
+                    .hellos
+                    .senders()
+                    .any(|(_, _, sender)| sender.address == *address)
                 || self
                     .raft
                     .state
@@ -186,17 +201,10 @@ impl Knowledge {
         })
     }
 
-    /// The votes that must outlast a restart: those whose switch this sentinel has not followed.
-    pub(super) fn open_votes(&self) -> impl Iterator<Item = (&Group, &Vote, MonoTime)> {
-        self.migration.votes.iter().filter_map(|(name, (vote, at))| {
-            let group = self.raft.state.groups.get(name)?;
-            (group.config_epoch < vote.failover_epoch).then_some((&**group, vote, *at))
-        })
-    }
-
     /// The masters that a Redis Sentinel may be replacing with this sentinel's vote.
     pub(super) fn voted(&self, now: MonoTime) -> BTreeSet<MasterName> {
-        self.open_votes()
+        self.migration
+            .open_votes(&self.raft.state)
             .filter(|(group, _, at)| now.ms_since(*at) < group.options.failover_timeout_ms)
             .map(|(group, _, _)| group.name.clone())
             .collect()

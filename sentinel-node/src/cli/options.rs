@@ -60,7 +60,7 @@ fn pair(text: &str) -> Result<(String, String), String> {
 /// The obstacles that an operator has asked for.
 const CHOSEN: [&str; 3] = ["auto-failover-off", "paused", "downtime"];
 
-/// Sets the options, and exits with 3 if the master cannot fail over afterwards for another reason.
+/// Sets the options, and exits with 3 if that has created another obstacle to a failover.
 pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
     // Options go in the body: one may be a password, and URLs appear in errors and in the logs of proxies.
     let password = match args
@@ -76,14 +76,16 @@ pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
         .map(|(option, value)| format!("{}={}", url_encode(option), url_encode(value)))
         .collect();
     let path = format!("/v1/masters/{}/options", url_encode(args.master.as_str()));
-    if let Err(text) = client.post_text::<Health>(&path, &(pairs.join("&") + force_parameter(args.force))) {
-        return failed(&text);
-    }
     let why = || {
         client
             .get::<Why>(&(super::failover::path(&args.master) + "/why"))
             .ok()
     };
+    let reason = |why: &Why| Some(why.obstacle.as_ref()?.reason.clone());
+    let before = why().as_ref().and_then(reason);
+    if let Err(text) = client.post_text::<Health>(&path, &(pairs.join("&") + force_parameter(args.force))) {
+        return failed(&text);
+    }
     // The sentinels need a moment to store a new guarantee, and to check the servers for it.
     let is_settling = |why: &Why| {
         why.durability
@@ -100,13 +102,11 @@ pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
     let Some(why) = why() else {
         return done;
     };
-    let is_chosen = why
-        .obstacle
-        .as_ref()
-        .is_some_and(|obstacle| CHOSEN.contains(&obstacle.reason.as_str()));
+    let is_expected =
+        reason(&why).is_none_or(|after| CHOSEN.contains(&after.as_str()) || Some(after) == before);
     super::why::obstacle(&why).map_or(done, |obstacle| {
         warn(&format!("Warning: {}", obstacle.trim_end()));
-        if is_chosen { done } else { ExitCode::from(3) }
+        if is_expected { done } else { ExitCode::from(3) }
     })
 }
 

@@ -19,7 +19,7 @@ pub(super) fn update(core: &MembershipCore, view: &NodeView, has_sync: bool, now
 
 fn find(core: &MembershipCore, view: &NodeView, has_sync: bool, now: MonoTime) -> LateAddresses {
     let (is_fresh, state) = (view.freshness.is_fresh(), view.state.load());
-    let doubtful = doubtful_groups(&state, is_fresh, &Vec::from_iter(core.votes().into_keys()));
+    let doubtful = doubtful_groups(&state, is_fresh, &core.voted_ahead_of(&state));
     if doubtful.is_empty() {
         return LateAddresses::new();
     }

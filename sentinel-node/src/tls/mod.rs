@@ -205,7 +205,8 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Configs, TlsError>
         ..settings.clone()
     };
     let admin = server_config(&no_client_auth, &provider, own, &trust, clock)?;
-    let client = client_config(settings, &provider, Some(certificate), trust)?;
+    let mut client = client_config(settings, &provider, Some(certificate), trust)?;
+    client.enable_sni = settings.verifies_hostnames;
     Ok((server, admin, client, expiry))
 }
 
@@ -282,6 +283,5 @@ fn client_config(
     };
     // Connections are long-lived, and each new one should verify the server's certificate, as in Redis.
     config.resumption = Resumption::disabled();
-    config.enable_sni = settings.verifies_hostnames;
     Ok(config)
 }
