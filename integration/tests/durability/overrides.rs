@@ -77,13 +77,14 @@ fn writes_after_an_override_are_guaranteed_again() {
         group.world.wait_attached(master, 2)?;
         group.cut(master, lagging);
         group.start_writers()?;
-        // The master got a new replication ID when its first replica attached.
-        let id = group.world.servers[master].info("replication")?["master_replid"].clone();
-        wait("the log has that ID", || {
-            contains(
-                &group.admin_json(&format!("/v1/masters/{GROUP}"))?["lineage"]["replication_ids"],
-                &id,
-            )
+        // A master without a backlog takes an unrelated ID when its first replica attaches. The floor is 0 once the log has that.
+        let former_id = group.world.servers[master].info("replication")?["master_replid2"].clone();
+        wait("the log has the master's ID", || {
+            ensure!(
+                former_id != "0".repeat(40) || group.why(0)?["durability"]["floor"] == 0,
+                "not yet"
+            );
+            Ok(())
         })?;
         group.kill(master)?;
         group.expect_blocked(master, &unreachable)?;

@@ -184,12 +184,18 @@ fn partition(ours: &[usize]) -> Result<()> {
             &[(three, two), (two, three)].map(|(from, to)| format!("ip saddr {from} ip daddr {to} drop")),
         )?;
         world.servers[0].kill()?;
+        // Four of ours that are divided in halves have no majority, and are too many to vote.
+        let expected = usize::from(ours != [0, 1, 3, 4]);
         wait_for("a replica is promoted", TIMEOUT, || {
-            (promotions(&world) > 0).then_some(()).context("none")
+            (promotions(&world) >= expected).then_some(()).context("none")
         })?;
         // Redis Sentinel tries again after twice failover-timeout.
-        holds_for("only one is promoted", Duration::from_secs(12), || {
-            ensure!(promotions(&world) == 1, "{} promotions", promotions(&world));
+        holds_for("no other is promoted", Duration::from_secs(12), || {
+            ensure!(
+                promotions(&world) == expected,
+                "{} promotions",
+                promotions(&world)
+            );
             Ok(())
         })
     };

@@ -306,12 +306,15 @@ impl Timeline<'_> {
                 self.site.start_client();
                 self.confirmer = Some(Confirmer::start(self.site));
             }
-            Action::DelaySaves(server, us) => self.site.deployment.servers[server].expect_ok(&[
-                "CONFIG",
-                "SET",
-                "rdb-key-save-delay",
-                &us.to_string(),
-            ])?,
+            // Redis 6.2 refuses this while it loads.
+            Action::DelaySaves(server, us) => wait_for("the server takes the delay", super::FORMING, || {
+                self.site.deployment.servers[server].expect_ok(&[
+                    "CONFIG",
+                    "SET",
+                    "rdb-key-save-delay",
+                    &us.to_string(),
+                ])
+            })?,
             Action::CutOff(server) => self
                 .site
                 .hosts
