@@ -34,6 +34,7 @@ sentinel|optional|command -v redis-sentinel|redis-sentinel|redis|redis
 bench|required|command -v redis-sentinel|redis-sentinel|redis|redis
 bench|required|command -v redis-benchmark|redis-tools|redis|redis
 openssl|optional|command -v openssl|openssl|openssl|openssl
+tools|optional|command -v curl|curl|curl|curl
 tools|optional|command -v haproxy|haproxy|haproxy|haproxy
 tools|optional|command -v prometheus|prometheus|prometheus|prometheus
 browser|optional|command -v chromium chromium-browser google-chrome|chromium|chromium|chromium
