@@ -37,8 +37,10 @@ fn start_redis_sentinels(
 ) -> Result<()> {
     let nodes = files::prepare(world, count, |ports, own| {
         let index = ports.iter().position(|port| *port == own).unwrap_or(0);
+        // After a switch, Redis Sentinel connects to the new master up to 1 s late, and still counts the opinions of the old one.
+        // Unless `down-after-milliseconds` is longer, it can replace that master too.
         format!(
-            "protected-mode no\nsentinel failover-timeout {NAME} 4000\n{}",
+            "protected-mode no\nsentinel down-after-milliseconds {NAME} 2000\nsentinel failover-timeout {NAME} 4000\n{}",
             lines(index)
         )
     })?;

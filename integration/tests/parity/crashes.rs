@@ -264,10 +264,17 @@ mod needs_root {
             d.sentinel_command(0, "SET", &options)?;
             d.await_stable();
             let master = d.master()?;
-            let (ip, leader) = (d.network.ip(master), d.network.sentinel_ip(d.raft_leader()));
+            let leader = d.raft_leader();
+            let (from, to) = (d.network.ip(master), d.network.sentinel_ip(leader));
             firewall.set(&[format!(
-                "ip saddr {ip} ip daddr {leader} tcp flags & fin == fin drop"
+                "ip saddr {from} ip daddr {to} tcp flags & fin == fin drop"
             )])?;
+            // A process that ends with a probe unread resets that connection, so the others would miss its clean end too.
+            let others = || ALL.into_iter().filter(|node| *node != leader);
+            others().try_for_each(|node| d.deployment.nodes[node].process()?.freeze())?;
+            d.exec(master, &["PING"])?;
+            d.process(master)?.kill9()?;
+            others().try_for_each(|node| d.deployment.nodes[node].process()?.thaw())?;
             d.kill(master)?;
             d.start_server(master)?;
             d.wait("every sentinel has seen the restart", || {

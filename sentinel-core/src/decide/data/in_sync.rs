@@ -65,15 +65,7 @@ pub(super) fn survivor_position(view: &GroupView<'_>, replica: &HostPort) -> Opt
 
 /// Whether a load has emptied the replica, or it has already copied the restarted master.
 fn is_overwritten(view: &GroupView<'_>, replica: &ServerSnapshot) -> bool {
-    let is_its_source = |master: &ServerSnapshot| {
-        // A master without a backlog takes a new ID for its first replica, which may report that ID first.
-        let predecessor = master.memory.predecessor_end.as_ref();
-        let has_newer_id = master.is_offset_frozen()
-            && replica.is_linked
-            && !view.chain.knows(&replica.id)
-            && predecessor.is_none_or(|end| end.position.id != replica.id);
-        has_newer_id || master.id == replica.id && master.follows.is_none()
-    };
+    let is_its_source = |master: &ServerSnapshot| view.has_id_of(replica, master) && master.follows.is_none();
     replica.is_unsynced && replica.is_empty || restarted_master(view).is_some_and(is_its_source)
 }
 

@@ -110,7 +110,7 @@ fn judge(view: &GroupView<'_>) -> Option<Verdict> {
 /// Whether a replica has copied a restarted master, while another still has the data that this master lost.
 pub(crate) fn has_copied_stale_master(view: &GroupView<'_>, replica: &HostPort) -> bool {
     let both = view.snapshot(replica).zip(view.snapshot(&view.group.address));
-    both.is_some_and(|(own, master)| own.id == master.id && master.role == ReportedRole::Master)
+    both.is_some_and(|(own, master)| view.has_id_of(own, master) && master.role == ReportedRole::Master)
         && verdict(view) == Some(Verdict::Stale)
 }
 
@@ -173,7 +173,7 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
     let is_given_up =
         given_up.is_some_and(|given_up| given_up.ids.contains(&end.id)) && record.is_none_or(|r| !r.in_sync);
     let has_synced_since = recorded.is_some_and(|at| view.chain.is_later(&at.id, &end.id));
-    if is_given_up || has_synced_since || own.id == snapshot.id && view.is_master(master) {
+    if is_given_up || has_synced_since || view.has_id_of(own, snapshot) && view.is_master(master) {
         return false;
     }
     // A parked master and a replica that restarted from its AOF have no comparable offsets, so the key count breaks the tie.

@@ -283,7 +283,7 @@ impl<'a> GroupView<'a> {
         let started_empty = |other: &HostPort| {
             self.last_snapshot(other)
                 .is_some_and(|source| match self.start(other) {
-                    Some(Start::Empty) => source.id == snapshot.id && self.has_restarted(other),
+                    Some(Start::Empty) => self.has_id_of(snapshot, source) && self.has_restarted(other),
                     _ => source.memory.emptied_id.as_ref() == Some(&snapshot.id),
                 })
         };
@@ -293,7 +293,22 @@ impl<'a> GroupView<'a> {
     /// Whether a replica receives the master's present stream, directly or through another replica.
     pub(crate) fn is_streaming(&self, replica: &HostPort) -> bool {
         let both = self.snapshot(replica).zip(self.snapshot(&self.group.address));
-        both.is_some_and(|(snapshot, master)| snapshot.is_linked && snapshot.id == master.id)
+        both.is_some_and(|(snapshot, master)| snapshot.is_linked && self.has_id_of(snapshot, master))
+    }
+
+    /// Whether a server has the replication ID of `source`. A master without a backlog takes a new ID for its first replica, which
+    /// may report that ID first.
+    pub(super) fn has_id_of(&self, server: &ServerSnapshot, source: &ServerSnapshot) -> bool {
+        let has_newer_id = || {
+            let (followed, predecessor) = (server.follows.as_ref(), source.memory.predecessor_end.as_ref());
+            server.is_linked
+                && source.is_offset_frozen()
+                && (followed.and_then(|followed| self.last_snapshot(followed)))
+                    .is_some_and(|followed| followed.run_id == source.run_id)
+                && !self.chain.knows(&server.id)
+                && predecessor.is_none_or(|end| end.position.id != server.id)
+        };
+        server.id == source.id || has_newer_id()
     }
 
     /// The master and in-sync replicas that are unreachable, or are loading after a restart.

@@ -126,6 +126,23 @@ impl Confirmed {
         samples.any(|(at, held)| *at >= since && held.as_ref().is_some_and(|held| held.contains(&number)))
     }
 
+    /// Whether a server lacked, at `decided`, a sampled write that was confirmed before `write` and is not among the `lost`.
+    pub(super) fn lacked_an_earlier(
+        &self,
+        server: usize,
+        write: &Write,
+        decided: Instant,
+        lost: &[Write],
+    ) -> bool {
+        let mut samples = self.samples[server].iter();
+        let held = samples
+            .rfind(|(at, _)| *at < decided)
+            .and_then(|(_, held)| held.as_ref());
+        let sampled = self.written.acknowledged.iter().step_by(SAMPLED);
+        let mut kept = sampled.filter(|earlier| lost.iter().all(|lost| lost.number != earlier.number));
+        held.is_some_and(|held| kept.any(|earlier| earlier.at < write.at && !held.contains(&earlier.number)))
+    }
+
     /// The servers that had a write, and were reachable, when the sentinels decided against it at `decided`.
     pub(super) fn holders(&self, write: &Write, decided: Instant) -> Vec<usize> {
         let had_it = |samples: &[Sample]| {

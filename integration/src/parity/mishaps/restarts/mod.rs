@@ -93,18 +93,24 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
         true => Fate::Held,
     };
     let writes = written.acknowledged.iter();
-    let wrongly_lost = lost(&site, &confirmed.written, master)
-        .into_iter()
-        .filter_map(|write| {
-            let decided = writes
-                .clone()
-                .find(|later| later.at > write.at && fate(&later.number) == Fate::Kept)?
-                .at;
-            let mut holders = confirmed.holders(&write, decided);
-            holders.retain(|server| plan.priorities[*server] > 0);
-            let (at, decided) = (history.ms(write.at), history.ms(decided));
-            (!holders.is_empty()).then_some(LostWrite { at, decided, holders })
-        });
+    let lost_confirmed = lost(&site, &confirmed.written, master);
+    let wrongly_lost = lost_confirmed.iter().filter_map(|write| {
+        let decided = writes
+            .clone()
+            .find(|later| later.at > write.at && fate(&later.number) == Fate::Kept)?
+            .at;
+        let mut holders = confirmed.holders(write, decided);
+        holders.retain(|server| plan.priorities[*server] > 0);
+        let lacked = |server: &usize| confirmed.lacked_an_earlier(*server, write, decided, &lost_confirmed);
+        let is_on_a_fork = holders.iter().all(lacked);
+        let (at, decided) = (history.ms(write.at), history.ms(decided));
+        (!holders.is_empty()).then_some(LostWrite {
+            at,
+            decided,
+            holders,
+            is_on_a_fork,
+        })
+    });
     let logs: Vec<String> = site
         .deployment
         .servers

@@ -48,6 +48,8 @@ pub(super) struct LostWrite {
     pub(super) decided: i64,
     /// The reachable, promotable servers that had it then.
     pub(super) holders: Vec<usize>,
+    /// Each of them lacked an earlier confirmed write that the last master has, so no choice could keep both.
+    pub(super) is_on_a_fork: bool,
 }
 
 /// How one run ended.
@@ -271,11 +273,12 @@ fn has_fallen_back(plan: &Plan, run: &RunResult) -> bool {
 fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
     let has_offsets =
         !plan.has_redis_6 && matches!(plan.persistence, Persistence::None | Persistence::Snapshots);
-    let avoidable = ours
-        .wrongly_lost
-        .iter()
-        .filter(|write| has_offsets || !ours.was_incomparable(write));
-    if let count @ 1.. = avoidable.count() {
+    let limit_of = |write: &LostWrite| match write.is_on_a_fork {
+        true if !plan.has_boot_role && ours.has_copied_a_restarted_master => Some(Limit::ImmediateSync),
+        _ => (!has_offsets && ours.was_incomparable(write)).then_some(Limit::NoOffsets),
+    };
+    let confirmed: Vec<Option<Limit>> = ours.wrongly_lost.iter().map(limit_of).collect();
+    if let count @ 1.. = confirmed.iter().filter(|limit| limit.is_none()).count() {
         return Verdict::LosesConfirmed(count);
     }
     let is_lossier = stock.trouble.is_none() && ours.destroyed().count() > stock.lost() + IN_FLIGHT;
@@ -300,7 +303,7 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
         .copied()
         .filter(|_| excess.len() > IN_FLIGHT)
         .collect();
-    limits.extend((ours.wrongly_lost() > 0).then_some(Limit::NoOffsets));
+    limits.extend(confirmed.into_iter().flatten());
     if ours.trouble.is_some() && stock.trouble.is_none() && stock.lost() <= IN_FLIGHT {
         if !ours.has_outwaited_a_server {
             return Verdict::NeedsOperator;

@@ -316,6 +316,25 @@ fn a_copy_of_a_restarted_master_loses_before_that_master_shows_its_new_id() {
 }
 
 #[test]
+fn such_a_copy_also_loses_to_a_replica_that_had_fallen_behind() {
+    let mut world = World::new();
+    let record = Arc::make_mut(&mut world.group.lineage).servers.get_mut(&at(TWO));
+    record.unwrap().in_sync = false;
+    world
+        .see(
+            MASTER,
+            &[RESTARTED, NO_HISTORY, "keys:0 rdb_changes_since_last_save:0"],
+        )
+        .replica_restarts(TWO, &[BEHIND, SNAPSHOT])
+        .replica_restarts(ONE, &[LINKED, "master_replid:y master_repl_offset:0 keys:1"]);
+    assert_eq!(world.select().chosen, Some(at(TWO)));
+    assert!(super::super::selection::needs_accept_loss(
+        &world.view(),
+        &at(ONE)
+    ));
+}
+
+#[test]
 fn a_whole_aof_beats_a_current_replica() {
     assert_eq!(
         World::with_aof().master_closes().judge(&[AOF], &[]),
