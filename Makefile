@@ -151,8 +151,8 @@ crash-test: deps ## Twenty tries of each fault that must not be taken for a cras
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --workspace --test parity -- --test-threads=4 crashes:: all_disks_are_full
 
 console-test: deps ## The console in headless Chromium, with screenshots in target/console
-	@tools/install-deps.sh browser
-	$(CARGO) test --workspace --tests console:: -- --test-threads=1 --nocapture
+	@tools/install-deps.sh browser tools
+	$(CARGO) test --workspace --tests console -- --test-threads=1 --nocapture
 
 ##@ Measure it
 
@@ -175,7 +175,7 @@ bench-scale: deps ## Hundreds of masters beside Redis Sentinel (MASTERS=10,100 O
 	@$(WITH_REDIS_8) $(TARGET)/release/bench-scale --masters $(MASTERS) $(if $(ONLY),--only $(ONLY)) $(ARGS)
 
 bench-surface: deps ## Every command, route and subcommand at a small size and at the limits (ARGS="replicas=2,37 proxy")
-	@tools/install-deps.sh bench tools
+	@tools/install-deps.sh bench tools browser
 	$(BUILD_SHIPPED)
 	$(CARGO) build --release -p integration --bin bench-surface
 	@$(WITH_REDIS_8) $(TARGET)/release/bench-surface $(ARGS)

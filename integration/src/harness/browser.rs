@@ -59,6 +59,8 @@ impl Browser {
                 "--no-first-run",
                 "--remote-debugging-pipe",
                 "--disable-background-networking",
+                // Its certificate is signed by the test's own authority.
+                "--ignore-certificate-errors",
             ])
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .stdin(Stdio::piped())
@@ -145,6 +147,24 @@ impl Browser {
         Ok(())
     }
 
+    /// Opens another tab in front of the page.
+    pub fn hide(&mut self) -> Result<()> {
+        self.ask("Target.createTarget", json!({"url": "about:blank"}))?;
+        self.wait_until("document.hidden", TIMEOUT)
+    }
+
+    /// Waits until a JavaScript expression is true.
+    pub fn wait_until(&mut self, expression: &str, deadline: Duration) -> Result<()> {
+        wait_for(expression, deadline, || {
+            ensure!(
+                self.value(expression)? == true,
+                "the page says: {}",
+                self.text("body")?
+            );
+            Ok(())
+        })
+    }
+
     /// The value of a JavaScript expression.
     pub fn value(&mut self, expression: &str) -> Result<Value> {
         let params = json!({"expression": expression, "awaitPromise": true, "returnByValue": true});
@@ -201,6 +221,12 @@ impl Browser {
             self.ask("Input.dispatchKeyEvent", event)?;
         }
         Ok(())
+    }
+
+    /// Presses a button with the keyboard, once it is there and enabled.
+    pub fn activate(&mut self, selector: &str) -> Result<()> {
+        self.focus(selector)?;
+        self.press(Key::Enter)
     }
 
     /// Saves a full-page screenshot, `width` pixels wide, in the `light` or `dark` color scheme.

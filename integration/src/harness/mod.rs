@@ -9,6 +9,7 @@ pub mod cli;
 pub mod client_runtime;
 pub mod cluster;
 pub mod conditions;
+pub mod console;
 pub mod daemon;
 pub mod data;
 pub mod data_outcome;

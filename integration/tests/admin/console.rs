@@ -1,16 +1,19 @@
-//! Tests the web console: its files are served without a token, and it works in a real browser during a failover.
+//! Tests the web console: its files are served without a token, and it works in a real browser.
 
-use std::path::PathBuf;
-use std::time::Duration;
+mod access;
+mod actions;
+mod freshness;
+mod front;
+mod list;
+mod verdicts;
 
-use anyhow::{Context, Result, ensure};
-use integration::harness::browser::{Browser, Key, chromium};
+use anyhow::{Result, ensure};
 use integration::harness::cli::{TOKEN, options};
+use integration::harness::console::{Console, TIMEOUT};
 use integration::harness::http::{get, get_with_headers};
 use integration::harness::sentinel::GROUP;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const TIMEOUT: Duration = Duration::from_secs(20);
 const HEADERS: [&str; 5] = [
     "content-security-policy: default-src 'none'; script-src 'self'; style-src 'self';",
     "frame-ancestors 'none'",
@@ -55,168 +58,44 @@ fn the_page_needs_no_token_where_reads_do() {
     });
 }
 
-/// The directory for screenshots, `target/console`.
-fn screenshot_dir() -> Result<PathBuf> {
-    let own = std::env::current_exe().context("own path")?;
-    let folder = own
-        .ancestors()
-        .nth(3)
-        .context("no target folder")?
-        .join("console");
-    std::fs::create_dir_all(&folder).context("no folder")?;
-    Ok(folder)
+fn address(port: u16) -> String {
+    format!("127.0.0.1:{port}")
 }
 
-/// Kills the master, checks that the page shows the failover, and returns the new master's port.
-fn see_failover(cluster: &mut Cluster, page: &mut Browser) -> Result<u16> {
-    let old = cluster.master_port()?;
-    page.wait_text(".tree > li > .server", &format!("127.0.0.1:{old}"), TIMEOUT)?;
-    page.wait_text(".parts", "No failover yet", TIMEOUT)?;
-    cluster.server_at_mut(old)?.process()?.kill9()?;
-    let new = cluster.wait_new_master(old, TIMEOUT)?;
-    page.wait_text(".tree > li > .server", &format!("127.0.0.1:{new}"), TIMEOUT)?;
-    let headline = format!("127.0.0.1:{new} took the place of 127.0.0.1:{old}");
-    page.wait_text(".headline", &headline, TIMEOUT)?;
-    page.wait_text(".timeline", "clients are told the new address", TIMEOUT)?;
-    wait_for_end_of_failover(page)?;
-    page.wait_text(".tree .bad", &format!("127.0.0.1:{old}"), TIMEOUT)?;
-    page.wait_text("#events", "+switch-master", TIMEOUT)?;
-    Ok(new)
+/// The console of the first sentinel, signed in, once it shows a healthy master.
+fn signed_in(port: u16) -> Result<Console> {
+    let mut page = Console::on(port)?;
+    page.expect("#verdict", &format!("{GROUP} is healthy"))?;
+    page.sign_in(TOKEN)?;
+    Ok(page)
 }
 
-fn take_screenshots(page: &mut Browser) -> Result<()> {
-    let folder = screenshot_dir()?;
-    for (width, scheme, name) in [
-        (1280, "light", "desktop-light.png"),
-        (1280, "dark", "desktop-dark.png"),
-        (390, "light", "phone-light.png"),
-        (390, "dark", "phone-dark.png"),
-    ] {
-        page.screenshot(width, scheme, &folder.join(name))?;
-        let wide = page.value("document.documentElement.scrollWidth")?;
-        ensure!(
-            wide == width,
-            "the page is {wide} pixels wide, on a screen of {width}"
-        );
-    }
-    println!("pictures: {}", folder.display());
-    Ok(())
+/// Runs a test with a healthy cluster, and the console of its first sentinel.
+fn with_console(name: &str, test: impl FnOnce(&mut Cluster, &mut Console) -> Result<()>) {
+    scenario(name, options(), |cluster| {
+        cluster.require_ours();
+        let mut page = signed_in(cluster.node(0)?.admin_port())?;
+        test(cluster, &mut page)?;
+        // The browser also logs each request that fails.
+        let mut errors = page.page_errors()?.iter();
+        let error = errors.find(|text| !text.contains("Failed to load resource"));
+        ensure!(error.is_none(), "the page complains: {error:?}");
+        Ok(())
+    });
 }
 
-/// Using only the keyboard, signs in, selects the one live replica, checks which server will be demoted, and confirms.
-fn switch_over(cluster: &mut Cluster, page: &mut Browser, master: u16) -> Result<()> {
-    ensure!(
-        page.value("document.querySelector('[data-do=switchover]')")?
-            .is_null(),
-        "before the token"
-    );
-    page.focus("[data-do=sign-in]")?;
-    page.press(Key::Enter)?;
-    page.focus("#token")?;
-    page.type_text(TOKEN)?;
-    page.press(Key::Enter)?;
-    page.wait_text("#access", "Signed in as admin", TIMEOUT)?;
-
-    start_and_end_downtime(page)?;
-
-    page.focus("[data-do=switchover]")?;
-    page.press(Key::Enter)?;
-    page.wait_text("dialog .refused", "127.0.0.1", TIMEOUT)?;
-    page.focus("dialog input:enabled")?;
-    let next = page.value("document.activeElement.value")?;
-    let next = next.as_str().context("no replica can be chosen")?;
-    page.press(Key::Space)?;
-    let effect = format!("This demotes 127.0.0.1:{master}, and makes {next} the master");
-    page.wait_text("dialog .effect", &effect, TIMEOUT)?;
-    page.screenshot(1280, "light", &screenshot_dir()?.join("switchover.png"))?;
-    ensure!(
-        cluster.master_port()? == master,
-        "it did not wait for the confirmation"
-    );
-    page.focus("[data-do=confirm]")?;
-    page.press(Key::Enter)?;
-    page.wait_text(".tree > li > .server", next, TIMEOUT)?;
-    let now = cluster.wait_new_master(master, TIMEOUT)?;
-    ensure!(next == format!("127.0.0.1:{now}"), "{now} is the master");
-    page.wait_text(".parts", "requested by an operator", TIMEOUT)?;
-    wait_for_end_of_failover(page)?;
-    wait_for_change(page, &format!("SENTINEL FAILOVER {GROUP} TO"))
+fn sentinel(cluster: &Cluster, line: &str) -> Result<()> {
+    let words = Vec::from_iter(["SENTINEL"].into_iter().chain(line.split(' ')));
+    cluster.node(0)?.expect_ok(&words)
 }
 
-/// A failover continues after the switch, until the replicas are attached. Meanwhile, a pause or another failover is refused.
-fn wait_for_end_of_failover(page: &mut Browser) -> Result<()> {
-    page.wait_text(".timeline", "the failover ends", TIMEOUT)
-}
-
-/// Waits for a line in the audit log. A refused command has none, and leaves its reason in the dialog.
-fn wait_for_change(page: &mut Browser, change: &str) -> Result<()> {
-    let logged = page.wait_text("#changes", change, TIMEOUT);
-    logged.with_context(|| format!("the dialog: {:?}", page.text("dialog")))
-}
-
-/// Starts and ends a downtime for the dead server.
-fn start_and_end_downtime(page: &mut Browser) -> Result<()> {
-    let dead = ".tree .bad [data-do=downtime]";
-    page.focus(dead)?;
-    page.press(Key::Enter)?;
-    page.wait_text("dialog .effect", "During the downtime", TIMEOUT)?;
-    page.focus("dialog input")?;
-    page.press(Key::Space)?;
-    page.wait_text("[data-do=confirm]", "Set for 30 minutes", TIMEOUT)?;
-    page.screenshot(390, "light", &screenshot_dir()?.join("downtime.png"))?;
-    let wide = page.value(
-        "Math.max(...[...document.querySelectorAll('.acts')].map((e) => e.getBoundingClientRect().right))",
-    )?;
-    ensure!(
-        wide.as_f64().is_some_and(|right| right <= 390.0),
-        "buttons end at {wide}"
-    );
-    page.focus("[data-do=confirm]")?;
-    page.press(Key::Enter)?;
-    page.wait_text(".tree .warn .state", "in downtime until", TIMEOUT)?;
-    page.wait_text("#events", "+downtime", TIMEOUT)?;
-    page.focus(".tree .warn [data-do=downtime]")?;
-    page.press(Key::Enter)?;
-    page.wait_text("[data-do=confirm]", "End the downtime", TIMEOUT)?;
-    page.focus("[data-do=confirm]")?;
-    page.press(Key::Enter)?;
-    page.wait_text("#events", "-downtime", TIMEOUT)
-}
-
-/// Presses a button, waits for its confirmation dialog, and confirms.
-fn press_and_confirm(page: &mut Browser, button: &str, confirmation: &str) -> Result<()> {
-    page.focus(button)?;
-    page.press(Key::Enter)?;
-    page.wait_text("[data-do=confirm]", confirmation, TIMEOUT)?;
-    page.focus("[data-do=confirm]")?;
-    page.press(Key::Enter)
-}
-
-fn pause_and_resume(page: &mut Browser) -> Result<()> {
-    press_and_confirm(page, "[data-do=pause]", &format!("Pause {GROUP}"))?;
-    wait_for_change(page, &format!("SENTINEL PAUSE {GROUP}"))?;
-    press_and_confirm(page, "[data-do=resume]", &format!("Resume {GROUP}"))?;
-    wait_for_change(page, &format!("RESUME {GROUP}"))
-}
-
-/// Drains the master, so that it can be stopped.
-fn drain(cluster: &mut Cluster, page: &mut Browser) -> Result<()> {
-    let master = cluster.master_port()?;
-    for server in &mut cluster.servers {
-        if !server.is_running() {
-            server.restart()?;
-        }
-    }
-    cluster.wait_ready()?;
-    let button = format!("[data-do=drain][data-server=\"127.0.0.1:{master}\"]");
-    press_and_confirm(
-        page,
-        &button,
-        &format!("Take the master role from 127.0.0.1:{master}"),
-    )?;
-    page.wait_text("dialog .effect", "it may be stopped", TIMEOUT)?;
-    ensure!(cluster.master_port()? != master, "it is the master yet");
-    Ok(())
+/// Grants (`+`) or denies (`-`) the command that promotes a replica.
+fn allow_promotion(cluster: &Cluster, replicas: &[u16], sign: &str) -> Result<()> {
+    let rules = [format!("{sign}slaveof"), format!("{sign}replicaof")];
+    let words = ["ACL", "SETUSER", "default", &rules[0], &rules[1]];
+    replicas
+        .iter()
+        .try_for_each(|port| cluster.server_at(*port)?.expect_ok(&words))
 }
 
 mod needs_chromium {
@@ -226,31 +105,27 @@ mod needs_chromium {
         use super::*;
 
         #[test]
-        fn an_operator_sees_a_failover_and_switches_over_in_the_browser() {
-            let name = "an_operator_sees_a_failover_and_switches_over_in_the_browser";
-            let program = chromium().expect("Chromium is not installed: run tools/install-deps.sh browser");
-            scenario(name, options(), |cluster| {
-                cluster.require_ours();
-                let mut browser = Browser::start(&program)?;
-                browser.open(&format!("http://127.0.0.1:{}/", cluster.node(0)?.admin_port()))?;
-                let page = &mut browser;
-                page.wait_text("#verdict", &format!("{GROUP} is healthy"), TIMEOUT)?;
-                page.wait_text("#members", "3 voters, 1 may fail", TIMEOUT)?;
-                page.value("window.isTheSamePage = true")?;
-
-                let new = see_failover(cluster, page)?;
-                take_screenshots(page)?;
-                switch_over(cluster, page, new)?;
-                pause_and_resume(page)?;
-                drain(cluster, page)?;
-
-                ensure!(page.value("window.isTheSamePage")? == true, "it was loaded again");
-                // The browser logs every refused request, including the dry run of a switchover to the dead server.
-                let mut complaints = page.page_errors()?.iter();
-                let complaint = complaints.find(|text| !text.contains("dry_run=true"));
-                ensure!(complaint.is_none(), "the page complains: {complaint:?}");
-                Ok(())
-            });
+        fn an_operator_sees_a_failover_without_reloading() {
+            with_console(
+                "an_operator_sees_a_failover_without_reloading",
+                |cluster, page| {
+                    page.expect("#members", "3 voters, 1 may fail")?;
+                    page.expect(".parts", "No failover yet")?;
+                    page.photograph("healthy")?;
+                    page.value("window.isTheSamePage = true")?;
+                    let old = cluster.master_port()?;
+                    cluster.server_at_mut(old)?.kill()?;
+                    let (old, new) = (address(old), address(cluster.wait_new_master(old, TIMEOUT)?));
+                    page.expect(".tree > li > .server", &new)?;
+                    page.expect(".headline", &format!("{new} took the place of {old}"))?;
+                    page.expect(".timeline", "the failover ends")?;
+                    page.expect(".tree .bad", &old)?;
+                    page.expect("#events", "+switch-master")?;
+                    page.photograph("degraded")?;
+                    ensure!(page.value("window.isTheSamePage")? == true, "it was loaded again");
+                    Ok(())
+                },
+            );
         }
     }
 }

@@ -33,7 +33,7 @@ pub(crate) struct Group<'w> {
     pub(crate) delay: Arc<Delay>,
     /// The `ip:port` of each sentinel.
     pub(crate) sentinels: Vec<String>,
-    admin_ports: Vec<u16>,
+    pub(crate) admin_ports: Vec<u16>,
     pub(crate) server_program: PathBuf,
     pub(crate) sentinel_program: PathBuf,
     writers: Vec<Writer>,

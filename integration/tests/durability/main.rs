@@ -16,6 +16,7 @@ mod group;
 mod network;
 
 mod best_copy;
+mod console;
 mod default_rules;
 mod enabling;
 mod failover_leader;

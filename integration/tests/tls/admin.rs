@@ -6,6 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 use integration::harness::Daemon;
+use integration::harness::cli::TOKEN;
+use integration::harness::console::Console;
 use integration::harness::sentinel::Program;
 
 use crate::certs::Ca;
@@ -77,5 +79,38 @@ mod needs_openssl {
         }
         let answer = health(&node, &world.ca.file).unwrap();
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    }
+}
+
+mod needs_chromium {
+    use super::*;
+
+    mod needs_idle_machine {
+        use super::*;
+
+        #[test]
+        fn the_console_works_under_admin_tls() -> Result<()> {
+            let world = World::new();
+            let lines =
+                format!("admin-tls yes\nadmin-token {TOKEN}\nsentinel monitor secured 127.0.0.1 1 1\n");
+            let node = world.single_sentinel("secured", &lines);
+            let page = &mut Console::at(&format!("https://127.0.0.1:{}/", node.admin_port()))?;
+            page.sign_in(TOKEN)?;
+            let set_downtime = |page: &mut Console| {
+                page.activate("[data-do=downtime]")?;
+                page.choose("1800")?;
+                page.confirm("Set for")
+            };
+            set_downtime(page)?;
+            let refusal = page.result("Refused: this sentinel has not joined")?;
+            anyhow::ensure!(!refusal.contains("recover"), "{refusal}");
+            let (admin, ca) = (format!("127.0.0.1:{}", node.admin_port()), &world.ca.file);
+            let mut found = Command::new(Program::ours()?);
+            found.args(["found", "--admin", &admin, "--cacert"]).arg(ca);
+            anyhow::ensure!(found.env("SENTINEL_ADMIN_TOKEN", TOKEN).status()?.success());
+            set_downtime(page)?;
+            page.result("Done: ")?;
+            page.expect(".tree", "in downtime until")
+        }
     }
 }

@@ -64,7 +64,7 @@ impl fmt::Display for Drained {
         f.write_str(match self {
             Self::Yes => "it may be stopped",
             Self::Alone => "it may be stopped, but no failover is possible until it returns",
-            Self::HandOver => "it is the master; a switchover is starting",
+            Self::HandOver => "it is the master, and must first hand over to a replica",
             Self::FailingOver => "a failover is under way",
             Self::NoSuccessor => {
                 "it is the master and no replica can take over, or all are draining: start one, or run 'sentinelctl why'"

@@ -70,6 +70,20 @@ pub fn pause(state: &State, master: &MasterName) -> Result<Option<Command>, Deni
     }
 }
 
+/// Checks that a request is still about the master that its author saw, if it names a config epoch.
+///
+/// # Errors
+/// The master has been replaced since.
+pub fn expect_epoch(state: &State, master: &MasterName, config_epoch: Option<u64>) -> Result<(), Denial> {
+    match state.groups.get(master).zip(config_epoch) {
+        Some((group, seen)) if group.config_epoch != seen => Err(Denial::Refused(format!(
+            "the master of {master} has changed, and is now {}: nothing was done",
+            group.address
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// The entry that starts a maintenance period of `seconds` for a server, or ends it if that is 0.
 ///
 /// # Errors

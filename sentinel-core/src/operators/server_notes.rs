@@ -161,8 +161,12 @@ impl ServerNote {
     #[must_use]
     pub fn finding(&self, master: &MasterName) -> Option<Finding> {
         let why = "it takes no part in a failover, and may lack writes that the others have";
-        (self.kind != NoteKind::Isolated)
+        (!self.is_isolated())
             .then(|| Finding::new(self.name(), &self.server, self.text(), why, self.remedy(master)))
+    }
+
+    pub(super) fn is_isolated(&self) -> bool {
+        self.kind == NoteKind::Isolated
     }
 
     /// The machine-readable name: that of the matching event, if there is one, without its `+`.

@@ -129,6 +129,10 @@ pub struct Explanation {
     pub forecast: Forecast,
     /// Other problems that need an operator's attention.
     pub server_notes: Vec<ServerNote>,
+    /// The replicas that do not answer, and are not in downtime.
+    pub failing_replicas: Vec<HostPort>,
+    /// The replicas whose link is not up, and that are not in downtime.
+    pub unlinked_replicas: Vec<HostPort>,
     /// A linked replica that can be promoted, and has a better `replica-priority` than the healthy master.
     pub preferred: Option<HostPort>,
     /// The state of `durability sync`; `None` for an `async` master.
@@ -221,6 +225,8 @@ impl GroupsCore {
                 .is_some_and(|facts| facts.is_reachable(now, crate::deadlines::ANSWERING_MS)),
             agreeing: observations.odown.agreeing(),
             odown_quorum: group.options.odown_quorum,
+            failing_replicas: replicas_in_service(group, observations, wall, |facts| is_failing(facts, now)),
+            unlinked_replicas: replicas_in_service(group, observations, wall, is_unlinked),
             preferred: preferred(group, observations, &forecast).filter(|_| stage == Stage::Healthy),
             forecast,
             obstacle,
@@ -397,14 +403,31 @@ impl GroupsCore {
     }
 }
 
-/// Whether the master has crashed or is silent, although `down-after-milliseconds` may not have passed.
-fn is_failing(master: &InstanceFacts, now: MonoTime) -> bool {
-    let limit_ms = SILENT_MS.saturating_add(master.round_trip_ms);
-    master.sdown_since.is_some()
-        || master.has_crashed()
-        || master
+/// Whether a server has crashed or is silent, although `down-after-milliseconds` may not have passed.
+fn is_failing(server: &InstanceFacts, now: MonoTime) -> bool {
+    let limit_ms = SILENT_MS.saturating_add(server.round_trip_ms);
+    server.sdown_since.is_some()
+        || server.has_crashed()
+        || server
             .silent_since
             .is_some_and(|since| now.ms_since(since) >= limit_ms)
+}
+
+fn is_unlinked(replica: &InstanceFacts) -> bool {
+    (replica.report.as_ref()).is_some_and(|report| report.link != ReplicationLink::Up)
+}
+
+/// The replicas that are not in downtime, and pass a test.
+fn replicas_in_service(
+    group: &Group,
+    observations: &GroupObservations,
+    wall: WallTime,
+    passes: impl Fn(&InstanceFacts) -> bool,
+) -> Vec<HostPort> {
+    let is_listed = |replica: &&HostPort| {
+        observations.instances.get(replica).is_some_and(&passes) && group.downtime(replica, wall).is_none()
+    };
+    group.replicas.keys().filter(is_listed).cloned().collect()
 }
 
 fn preferred(group: &Group, observations: &GroupObservations, forecast: &Forecast) -> Option<HostPort> {

@@ -4,7 +4,7 @@
 //! `after` misses no retained entry.
 
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::commit::OptionChange;
 use sentinel_core::commit::audit::{Entry, OptionDiff};
@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use super::failover::bad_query;
 use super::failure::Failure;
-use super::routes::Admin;
+use super::routes::{Admin, Name};
 
 /// The default for `limit`.
 const DEFAULT_ENTRIES: usize = 100;
@@ -150,7 +150,7 @@ pub(super) async fn list(
 )]
 pub(super) async fn history(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     query: Result<Query<AuditQuery>, QueryRejection>,
 ) -> Response {
     let wanted = match query {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
 use futures::future::join_all;
@@ -25,7 +25,7 @@ use crate::redis::survey::{Depth, missing_copy_permissions, survey};
 
 use super::failover::bad_query;
 use super::failure::Failure;
-use super::routes::Admin;
+use super::routes::{Admin, Name};
 
 /// How many masters are checked at a time.
 pub(crate) const MASTERS_AT_ONCE: usize = 32;
@@ -125,7 +125,7 @@ pub(super) async fn all(State(admin): State<Admin>, page: Result<Query<Page>, Qu
     params(("name" = String, Path)),
     responses((status = 200, body = Vec<Finding>))
 )]
-pub(super) async fn one(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
+pub(super) async fn one(State(admin): State<Admin>, Name(name): Name) -> Response {
     let group = admin.context.view.state.load().groups.get(name.as_str()).cloned();
     match group {
         Some(group) => check(&admin, vec![group]).await,

@@ -42,7 +42,7 @@ const SVG: &str = "image/svg+xml";
 const PAGE: &str = include_str!("console/page.html");
 
 /// The name, content type and contents of each file under `/console/`.
-const FILES: [(&str, &str, &str); 14] = [
+const FILES: [(&str, &str, &str); 17] = [
     ("style.css", CSS, include_str!("console/style.css")),
     ("icon.svg", SVG, include_str!("console/icon.svg")),
     ("main.js", SCRIPT, include_str!("console/main.js")),
@@ -56,6 +56,9 @@ const FILES: [(&str, &str, &str); 14] = [
     ("members.js", SCRIPT, include_str!("console/members.js")),
     ("changes.js", SCRIPT, include_str!("console/changes.js")),
     ("events.js", SCRIPT, include_str!("console/events.js")),
+    ("dialog.js", SCRIPT, include_str!("console/dialog.js")),
+    ("access.js", SCRIPT, include_str!("console/access.js")),
+    ("poll.js", SCRIPT, include_str!("console/poll.js")),
     ("orders.js", SCRIPT, include_str!("console/orders.js")),
 ];
 

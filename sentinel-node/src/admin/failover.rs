@@ -2,7 +2,7 @@
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::commit::{Attribution, Command};
@@ -19,7 +19,7 @@ use sentinel_core::commit::Rejection;
 use super::failure::Failure;
 use super::model::Health;
 use super::model::Prediction;
-use super::routes::{Admin, DryRun, authorized_master, change_response, to_failure};
+use super::routes::{Admin, DryRun, ExpectedEpoch, Name, authorized_master, change_response, to_failure};
 
 /// Parameters of a failover. A misspelt `dry_run` must not begin one.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
@@ -39,6 +39,9 @@ pub(super) struct FailoverQuery {
     #[expect(dead_code, reason = "the parameter is accepted, like the COORDINATED option")]
     #[serde(default)]
     coordinated: bool,
+    /// Refuse if the master has been replaced since this config epoch.
+    #[param(format = "uint64")]
+    config_epoch: Option<u64>,
 }
 
 impl FailoverQuery {
@@ -85,7 +88,7 @@ pub(super) fn bad_query(rejected: &QueryRejection) -> Failure {
 )]
 pub(super) async fn failover(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     Extension(by): Extension<Attribution>,
     query: Result<Query<FailoverQuery>, QueryRejection>,
     headers: HeaderMap,
@@ -93,12 +96,13 @@ pub(super) async fn failover(
     let name = authorized_master(&admin, &name, &headers)?;
     let Query(wanted) = query.map_err(|rejected| bad_query(&rejected))?;
     let kind = wanted.kind()?;
+    expect_epoch(&admin, &name, wanted.config_epoch).await?;
     if !wanted.dry_run {
         return Ok(change_response(
             admin
                 .context
                 .operations
-                .change(by, Write::Failover(name, kind))
+                .change(by, Write::Failover(name, kind, wanted.config_epoch))
                 .await,
         ));
     }
@@ -106,6 +110,11 @@ pub(super) async fn failover(
         .await
         .map_err(|error| to_failure(&error))?;
     Ok(Json(prediction).into_response())
+}
+
+async fn expect_epoch(admin: &Admin, name: &MasterName, config_epoch: Option<u64>) -> Result<(), Failure> {
+    let checked = admin.context.operations.expect_epoch(name, config_epoch).await;
+    checked.map_err(|error| to_failure(&error))
 }
 
 /// Predicts which replica would be promoted, how long that would take, and how much data could be lost.
@@ -169,7 +178,7 @@ pub(super) struct AcceptLossQuery {
 )]
 pub(super) async fn accept_loss(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     Extension(by): Extension<Attribution>,
     query: Result<Query<AcceptLossQuery>, QueryRejection>,
     headers: HeaderMap,
@@ -217,16 +226,19 @@ async fn predict_kept(
     post, path = "/v1/masters/{name}/pause", operation_id = "orders_pause",
     summary = "Stop failovers and repairs",
     description = "Needs a token with the role operator.",
-    params(("name" = String, Path)),
+    params(("name" = String, Path), ExpectedEpoch),
     responses((status = 200, body = Health))
 )]
 pub(super) async fn pause(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     Extension(by): Extension<Attribution>,
+    query: Result<Query<ExpectedEpoch>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     let name = authorized_master(&admin, &name, &headers)?;
+    let Query(expected) = query.map_err(|rejected| bad_query(&rejected))?;
+    expect_epoch(&admin, &name, expected.config_epoch).await?;
     Ok(change_response(
         admin.context.operations.set_paused(by, vec![name], true).await,
     ))
@@ -243,7 +255,7 @@ pub(super) async fn pause(
 )]
 pub(super) async fn set(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     Extension(by): Extension<Attribution>,
     query: Result<Query<Vec<(String, String)>>, QueryRejection>,
     headers: HeaderMap,
@@ -289,7 +301,7 @@ pub(super) async fn set(
 )]
 pub(super) async fn reset(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
@@ -309,7 +321,7 @@ pub(super) async fn reset(
 )]
 pub(super) async fn remove(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     Extension(by): Extension<Attribution>,
     query: Result<Query<DryRun>, QueryRejection>,
     headers: HeaderMap,
@@ -333,16 +345,19 @@ pub(super) async fn remove(
     post, path = "/v1/masters/{name}/resume", operation_id = "orders_resume",
     summary = "End a pause or a suspension",
     description = "Needs a token with the role operator.",
-    params(("name" = String, Path)),
+    params(("name" = String, Path), ExpectedEpoch),
     responses((status = 200, body = Health))
 )]
 pub(super) async fn resume(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     Extension(by): Extension<Attribution>,
+    query: Result<Query<ExpectedEpoch>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     let name = authorized_master(&admin, &name, &headers)?;
+    let Query(expected) = query.map_err(|rejected| bad_query(&rejected))?;
+    expect_epoch(&admin, &name, expected.config_epoch).await?;
     let command = Command::Resume { master: name.clone() };
     match admin.context.operations.change(by, command).await {
         Err(ControlError::Rejected(Rejection::WrongPhase)) => Err(Failure::new(

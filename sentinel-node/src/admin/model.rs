@@ -98,6 +98,9 @@ pub struct MasterSummary {
     pub not_acting: Option<String>,
     /// Its servers that are under maintenance.
     pub downtimes: Vec<Downtime>,
+    /// Its servers that `drain` has marked within the last minute.
+    #[serde(default)]
+    pub draining: Vec<String>,
 }
 
 /// A server under maintenance.

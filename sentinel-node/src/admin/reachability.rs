@@ -1,13 +1,13 @@
 //! Handles `GET /v1/masters/{name}/sight`, which asks every sentinel for its current view of each of a master's servers.
 
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_proto::peer::{TargetStatus, Targets};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::failure::Failure;
-use super::routes::Admin;
+use super::routes::{Admin, Name};
 
 /// One sentinel's view of the servers.
 #[derive(Debug, Serialize, ToSchema)]
@@ -45,7 +45,7 @@ fn target(seen: &TargetStatus) -> Target {
     params(("name" = String, Path)),
     responses((status = 200, body = Vec<Observer>))
 )]
-pub(super) async fn matrix(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
+pub(super) async fn matrix(State(admin): State<Admin>, Name(name): Name) -> Response {
     let state = admin.context.view.state.load_full();
     let Some(group) = state.groups.get(name.as_str()) else {
         return Failure::no_such_master(&name).into_response();

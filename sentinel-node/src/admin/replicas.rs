@@ -2,7 +2,7 @@
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use sentinel_core::commit::Attribution;
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::failover::{bad_query, parse_address};
 use super::failure::Failure;
 use super::model::Health;
-use super::routes::{Admin, authorized_master, change_response};
+use super::routes::{Admin, Name, authorized_master, change_response};
 
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -38,7 +38,7 @@ fn server(query: Result<Query<Replica>, QueryRejection>) -> Result<HostPort, Fai
 )]
 pub(super) async fn add(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     Extension(by): Extension<Attribution>,
     query: Result<Query<Replica>, QueryRejection>,
     headers: HeaderMap,
@@ -64,7 +64,7 @@ pub(super) async fn add(
 )]
 pub(super) async fn destroy(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     Extension(by): Extension<Attribution>,
     query: Result<Query<Replica>, QueryRejection>,
     headers: HeaderMap,

@@ -2,7 +2,7 @@
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::commit::rollback::{NoRollback, options_before};
@@ -15,7 +15,7 @@ use super::apply::to_declared;
 use super::failover::bad_query;
 use super::failure::Failure;
 use super::model::Applied;
-use super::routes::{Admin, authorized_master, to_failure};
+use super::routes::{Admin, Name, authorized_master, to_failure};
 
 /// Unknown parameters are rejected, so that a misspelt `dry_run` changes nothing.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -42,7 +42,7 @@ pub(super) struct RollbackQuery {
 )]
 pub(super) async fn rollback(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
     query: Result<Query<RollbackQuery>, QueryRejection>,
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,

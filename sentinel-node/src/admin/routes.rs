@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Query, Request, State};
+use axum::extract::rejection::PathRejection;
+use axum::extract::{FromRequestParts, Path, Query, Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Json, Response};
@@ -213,6 +215,28 @@ pub(super) struct DryRun {
     pub(super) dry_run: bool,
 }
 
+/// The parameter of a change that has no other.
+#[derive(Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ExpectedEpoch {
+    /// Refuse if the master has been replaced since this config epoch.
+    #[param(format = "uint64")]
+    pub(super) config_epoch: Option<u64>,
+}
+
+/// The master's name in a path. Browsers remove the segments `.` and `..`, so a space may follow, which no name contains.
+pub(super) struct Name(pub(super) String);
+
+impl FromRequestParts<Admin> for Name {
+    type Rejection = PathRejection;
+
+    async fn from_request_parts(parts: &mut Parts, admin: &Admin) -> Result<Self, PathRejection> {
+        let Path(name) = Path::<String>::from_request_parts(parts, admin).await?;
+        Ok(Self(name.trim_end().to_owned()))
+    }
+}
+
 /// Checks that the token has at least the operator role, then that the master exists.
 pub(super) fn authorized_master(
     admin: &Admin,
@@ -248,6 +272,10 @@ pub(super) fn to_failure(error: &ControlError) -> Failure {
         ControlError::Refused(_) => (
             StatusCode::CONFLICT,
             "'sentinelctl why' and 'sentinelctl members' show the current state",
+        ),
+        ControlError::Disabled(_) => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "'sentinelctl why' shows the cause and the remedy",
         ),
         ControlError::NoMajority(_) => (
             StatusCode::SERVICE_UNAVAILABLE,

@@ -126,6 +126,9 @@ pub(super) struct DrainQuery {
     /// Only report what would happen.
     #[serde(default)]
     dry_run: bool,
+    /// Refuse if the master has been replaced since this config epoch.
+    #[param(format = "uint64")]
+    config_epoch: Option<u64>,
 }
 
 #[utoipa::path(
@@ -146,7 +149,12 @@ pub(super) async fn drain(
     let drained = admin
         .context
         .operations
-        .drain(by, &parse_address(&params.server)?, params.dry_run)
+        .drain(
+            by,
+            &parse_address(&params.server)?,
+            params.dry_run,
+            params.config_epoch,
+        )
         .await;
     let (master, state) = drained.map_err(|error| failure(&error))?;
     let answer = Drain {
@@ -172,6 +180,9 @@ pub(super) struct DowntimeQuery {
     /// A note for other operators.
     #[serde(default)]
     reason: String,
+    /// Refuse if the master has been replaced since this config epoch.
+    #[param(format = "uint64")]
+    config_epoch: Option<u64>,
 }
 
 #[utoipa::path(
@@ -192,7 +203,13 @@ pub(super) async fn downtime(
     let done = admin
         .context
         .operations
-        .downtime(by, &parse_address(&params.server)?, params.seconds, params.reason)
+        .downtime(
+            by,
+            &parse_address(&params.server)?,
+            params.seconds,
+            params.reason,
+            params.config_epoch,
+        )
         .await;
     done.map_err(|error| failure(&error))?;
     Ok(change_response(Ok(())))

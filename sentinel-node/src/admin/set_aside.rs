@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 
 use super::failure::Failure;
 use super::model::Health;
-use super::routes::{Admin, change_response};
+use super::routes::{Admin, Name, change_response};
 use crate::config::Role;
 use crate::set_aside::file_name;
 
@@ -103,7 +103,7 @@ pub(super) fn attempts(state: &commit::State, group: &Group) -> Vec<SetAside> {
 )]
 pub(super) async fn list(
     State(admin): State<Admin>,
-    Path(name): Path<String>,
+    Name(name): Name,
 ) -> Result<Json<Vec<SetAside>>, Failure> {
     let state = admin.context.view.state.load();
     let group = state

@@ -135,7 +135,24 @@ fn summary(
         paused: name.is_some_and(members::is_paused),
         not_acting: members::why_disabled(name),
         downtimes: downtimes(group, now),
+        draining: draining(reader, group, now),
     }
+}
+
+fn draining(reader: &Reader<'_>, group: &Group, now: WallTime) -> Vec<String> {
+    let Some(draining) = &group.draining else {
+        return Vec::new();
+    };
+    let is_marked = |server: &&HostPort| {
+        let view = reader.instance(group, server);
+        view.is_some_and(|view| draining.mark(server, &view.run_id, now).is_some())
+    };
+    draining
+        .marks
+        .keys()
+        .filter(is_marked)
+        .map(ToString::to_string)
+        .collect()
 }
 
 fn downtimes(group: &Group, now: WallTime) -> Vec<model::Downtime> {

@@ -2,9 +2,9 @@
 
 use super::failure::Failure;
 use super::model::{Health, Master, MasterSummary, Status};
-use super::routes::Admin;
+use super::routes::{Admin, Name};
 use super::{health, metrics, report, snapshot};
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 
@@ -52,7 +52,7 @@ pub(super) async fn topology(State(admin): State<Admin>, headers: HeaderMap) -> 
     params(("name" = String, Path)),
     responses((status = 200, body = Master))
 )]
-pub(super) async fn master(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
+pub(super) async fn master(State(admin): State<Admin>, Name(name): Name) -> Response {
     let (reader, now) = (snapshot::reader(&admin.context), admin.context.clock.wall());
     match reader.group(&name) {
         Some(group) => Json(snapshot::master(&reader, &reader.view.cluster(), group, now)).into_response(),

@@ -3,19 +3,20 @@
 
 use std::sync::atomic::Ordering;
 
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::membership::ClusterSnapshot;
-use sentinel_core::observe::preflight::sentinels_on_master_host;
-use sentinel_core::operators::{Explanation, Stage, refusal_text};
+use sentinel_core::observe::preflight::{Finding, sentinels_on_master_host};
+use sentinel_core::operators::{Explanation, Severity, Stage, refusal_text};
 use sentinel_proto::MasterName;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::failure::Failure;
-use super::routes::Admin;
+use super::routes::{Admin, Name};
 use super::{model, report, snapshot};
+use crate::views::instances::Reader;
 
 /// A master's state, what would happen if it failed, and any remedy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -28,6 +29,9 @@ pub struct Why {
     pub state: String,
     /// A description for people.
     pub summary: String,
+    /// The most urgent problem.
+    #[serde(default)]
+    pub verdict: Verdict,
     /// Whether it would be replaced automatically if it died now.
     pub can_fail_over: bool,
     /// What blocks a failover; null = nothing.
@@ -55,6 +59,28 @@ impl Why {
     /// Whether no sentinel reports the master down, and it takes writes.
     pub(crate) fn is_healthy(&self) -> bool {
         self.state == Stage::Healthy.name()
+    }
+}
+
+/// A master's most urgent problem.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Verdict {
+    /// `ok`, `notice` (an operator has asked for it), `warning` or `critical`.
+    pub severity: String,
+    /// A few stable words, such as `healthy`, `replica down` or `no majority`.
+    pub label: String,
+    /// What is wrong; empty if the summary says all there is.
+    pub cause: String,
+    /// What to do; empty if there is nothing to do.
+    pub remedy: String,
+}
+
+impl Verdict {
+    /// Sorts the most urgent first.
+    pub(crate) fn rank(&self) -> usize {
+        let order = [Severity::Critical, Severity::Warning, Severity::Notice];
+        let rank = order.iter().position(|severity| severity.name() == self.severity);
+        rank.unwrap_or(order.len())
     }
 }
 
@@ -181,6 +207,7 @@ fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::
         address: explained.address.to_string(),
         state: explained.stage.name().to_owned(),
         summary: explained.summary(),
+        verdict: Verdict::default(),
         can_fail_over: explained.can_fail_over(),
         obstacle: explained.obstacle.as_ref().map(|obstacle| Obstacle {
             reason: obstacle.name().to_owned(),
@@ -239,6 +266,19 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Explanation>
     })
 }
 
+/// What is wrong with the sentinels of a master.
+pub(super) fn warnings(
+    reader: &Reader<'_>,
+    members: &ClusterSnapshot,
+    explained: &Explanation,
+) -> Vec<Finding> {
+    let name = explained.master.as_str();
+    let group = reader.group(name).filter(|_| explained.can_fail_over());
+    let beside = group.and_then(|group| sentinels_on_master_host(&reader.state, group));
+    let own = members.warnings.iter().filter(|warning| warning.about == name);
+    own.cloned().chain(beside).collect()
+}
+
 /// Adds each sentinel's opinion, and what only membership knows.
 fn complete(admin: &Admin, explained: &[Explanation]) -> Vec<Why> {
     let reader = snapshot::reader(&admin.context);
@@ -257,10 +297,8 @@ fn complete(admin: &Admin, explained: &[Explanation]) -> Vec<Why> {
         if members.master(&explained.master).is_some_and(|snapshot| !snapshot.enabled && snapshot.redis_sentinels > 0) {
             why.summary = format!("{name} is at {}. Redis Sentinel handles its failovers until more than half of the sentinels are migrated.", why.address);
         }
-        let beside = group.and_then(|group| sentinels_on_master_host(&reader.state, group));
-        let beside = beside.filter(|_| why.can_fail_over);
-        let warnings = members.warnings.iter().filter(|warning| warning.about == name);
-        why.remarks.extend(warnings.chain(&beside).map(|warning| Remark {
+        let warnings = warnings(&reader, &members, explained);
+        why.remarks.extend(warnings.iter().map(|warning| Remark {
             reason: warning.code.to_owned(),
             server: why.address.clone(),
             text: format!("{}; {}", warning.what, warning.why),
@@ -273,6 +311,13 @@ fn complete(admin: &Admin, explained: &[Explanation]) -> Vec<Why> {
         if let Some((obstacle, refusal)) = obstacle.zip(refusal.as_ref()) {
             obstacle.remedy = format!("{refusal}. Otherwise, {}", obstacle.remedy);
         }
+        let verdict = explained.verdict(&warnings, why.obstacle.as_ref().map_or("", |obstacle| &obstacle.remedy));
+        why.verdict = Verdict {
+            severity: verdict.severity.name().to_owned(),
+            label: verdict.label.to_owned(),
+            cause: verdict.cause,
+            remedy: verdict.remedy,
+        };
         why
     });
     each.collect()
@@ -296,7 +341,7 @@ pub(super) async fn all(State(admin): State<Admin>, headers: HeaderMap) -> Respo
     params(("name" = String, Path)),
     responses((status = 200, body = Why))
 )]
-pub(super) async fn one(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
+pub(super) async fn one(State(admin): State<Admin>, Name(name): Name) -> Response {
     let explained = match MasterName::new(name.as_str()) {
         Ok(name) => ask(&admin, Some(name)).await,
         Err(_) => Ok(Vec::new()),

@@ -18,6 +18,9 @@ pub enum ControlError {
     /// No Raft majority: replied as `-NOQUORUM <text>`.
     #[error("{0}")]
     NoMajority(String),
+    /// Failover is paused or not enabled, or there is no cluster or Raft leader yet: replied as `-NOQUORUM <text>`.
+    #[error("{0}")]
+    Disabled(String),
     /// The write may or may not have been applied: replied as `-NOQUORUM outcome unknown: <text>`.
     #[error("outcome unknown: {0}")]
     Unknown(String),
@@ -36,7 +39,7 @@ impl From<NoChoice> for ControlError {
     fn from(why: NoChoice) -> Self {
         match why {
             NoChoice::NoSuchMaster => Self::Rejected(Rejection::NoSuchMaster),
-            NoChoice::DisabledReason(_) | NoChoice::NoRaftLeader => Self::NoMajority(why.to_string()),
+            NoChoice::DisabledReason(_) | NoChoice::NoRaftLeader => Self::Disabled(why.to_string()),
             NoChoice::PlanOpen => Self::InProgress,
             NoChoice::NoGoodReplica => Self::NoGoodReplica,
             NoChoice::NotMonitored
@@ -69,8 +72,8 @@ pub enum Write {
     Commit(Box<Command>),
     /// `SENTINEL MONITOR`: adds a master, which every sentinel monitors.
     Monitor(MasterName, HostPort, Box<GroupOptions>),
-    /// `SENTINEL FAILOVER`: starts a planned failover.
-    Failover(MasterName, FailoverKind),
+    /// `SENTINEL FAILOVER`: starts a planned failover. Given a config epoch, it replaces only the master of that epoch.
+    Failover(MasterName, FailoverKind, Option<u64>),
     /// `SENTINEL ACCEPT-LOSS` under `durability sync`: promotes this server, or the one with the most data, even if it lacks writes.
     Override(MasterName, Option<HostPort>),
     /// Changes the cluster's membership.

@@ -13,6 +13,7 @@ use raft_store::{Authority, Proposal, RaftHandle, RaftStatus};
 use sentinel_core::commit::{Attribution, Command, Rejection, State};
 use sentinel_core::membership::{Vote, VoteRequest};
 use sentinel_core::operation::FailoverRequest;
+use sentinel_core::operators::requests;
 use sentinel_core::operators::write_fence;
 use sentinel_core::reconcile::request;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
@@ -116,6 +117,7 @@ async fn propose(raft: &RaftHandle, command: Command) -> Result<u64, ControlErro
         proposal = raft.propose(command, NO_MAJORITY).await;
     }
     match to_result(proposal) {
+        Err(ControlError::NoMajority(why)) if raft.state().is_unjoined() => Err(ControlError::Disabled(why)),
         Err(ControlError::NoMajority(missing)) => {
             Err(ControlError::NoMajority(with_addresses(missing, &raft.state())))
         }
@@ -138,7 +140,7 @@ fn to_result(proposal: Proposal) -> Result<u64, ControlError> {
         Proposal::Applied { index } => Ok(index),
         Proposal::Rejected(Rejection::PlanOpen) => Err(ControlError::InProgress),
         Proposal::Rejected(why @ (Rejection::NotEnabled | Rejection::Dissolved)) => {
-            Err(ControlError::NoMajority(why.to_string()))
+            Err(ControlError::Disabled(why.to_string()))
         }
         Proposal::Rejected(rejection) => Err(ControlError::Rejected(rejection)),
         Proposal::NoMajority(missing) => Err(ControlError::NoMajority(missing)),
@@ -179,12 +181,16 @@ impl Proposals {
                 propose(&self.raft, Command::MonitorByAll { master }).await?;
             }
             // Reply at once: under SIMULATE-FAILURE, the sentinel may crash as soon as its actors see the failover.
-            Write::Failover(master, kind) => {
-                with_timeout(TASK, self.failover(by, failover_request(master, kind))).await?;
+            Write::Failover(master, kind, config_epoch) => {
+                with_timeout(
+                    TASK,
+                    self.failover(by, failover_request(master, kind), config_epoch),
+                )
+                .await?;
                 return Ok(message);
             }
             Write::Override(master, target) => {
-                with_timeout(TASK, self.failover(by, accept_loss_request(master, target))).await?
+                with_timeout(TASK, self.failover(by, accept_loss_request(master, target), None)).await?
             }
             Write::Members(write) => {
                 message = with_timeout(TASK, self.on_main((self.members)(by, write))).await?
@@ -254,7 +260,12 @@ impl Proposals {
         Ok(())
     }
 
-    async fn failover(&self, by: Attribution, requested: FailoverRequest) -> Result<(), ControlError> {
+    async fn failover(
+        &self,
+        by: Attribution,
+        requested: FailoverRequest,
+        config_epoch: Option<u64>,
+    ) -> Result<(), ControlError> {
         let ForcedChoice {
             failover_leader,
             requested,
@@ -262,6 +273,8 @@ impl Proposals {
         } = (self.forced_choice)(requested).await?;
         for attempt in 0..EPOCH_ATTEMPTS {
             let (state, at) = (self.raft.state(), self.clock.wall());
+            // The entry names the config epoch of this state, and is rejected in a later one.
+            requests::expect_epoch(&state, &requested.master, config_epoch)?;
             let command =
                 request::open(&state, &requested, failover_leader, at).map_err(ControlError::from)?;
             if attempt == 0 {

@@ -106,7 +106,7 @@ fn remove() -> Write {
 }
 
 fn failover(master: MasterName) -> Write {
-    Write::Failover(master, FailoverKind::Plain)
+    Write::Failover(master, FailoverKind::Plain, None)
 }
 
 async fn as_actor(raft: &RaftHandle, command: Command) -> Option<u64> {

@@ -97,6 +97,13 @@ fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
             return Err("nothing was changed".to_owned());
         }
     }
+    let now: Master = client.get(&path(&master))?;
+    if now.summary.address != *from {
+        return Err(format!(
+            "{} has become the master meanwhile: nothing was changed",
+            now.summary.address
+        ));
+    }
     follow(client, &wanted, &before)
 }
 

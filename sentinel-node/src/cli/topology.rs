@@ -75,6 +75,9 @@ pub(super) fn tree(master: &Master) -> String {
     for downtime in &master.summary.downtimes {
         out.push_str(&format!("  {}", line(downtime)));
     }
+    for server in &master.summary.draining {
+        out.push_str(&format!("  {server} is draining\n"));
+    }
     out
 }
 

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
-use sentinel_core::operators::{SECOND_MASTER, SYNC_LOOP};
+use sentinel_core::operators::{SECOND_MASTER, SYNC_LOOP, Severity};
 
-use crate::admin::why::Why;
+use crate::admin::why::{Verdict, Why};
 
 use super::http::{Client, url_encode};
 use super::output::{failed, print};
@@ -98,7 +98,7 @@ fn page(all: &[Why]) -> String {
         return "No master is monitored: SENTINEL MONITOR adds one.\n".to_owned();
     }
     let mut sorted: Vec<&Why> = all.iter().collect();
-    sorted.sort_by_key(|why| (why.can_fail_over, why.is_healthy(), why.remarks.is_empty()));
+    sorted.sort_by_key(|why| (why.verdict.rank(), why.can_fail_over, why.remarks.is_empty()));
     sorted.into_iter().map(paragraph).collect::<Vec<_>>().join("\n")
 }
 
@@ -142,8 +142,26 @@ fn advice(why: &Why) -> String {
     text
 }
 
+/// The verdict, with its cause and remedy unless `advice` has them.
+fn verdict(why: &Why, advice: &str) -> String {
+    let Verdict {
+        severity,
+        label,
+        cause,
+        remedy,
+    } = &why.verdict;
+    if label.is_empty() || severity == Severity::Ok.name() {
+        return String::new();
+    }
+    match advice.contains(remedy) {
+        true => format!("  {severity}: {label}\n"),
+        false => format!("  {severity}: {label}: {cause}\n    what to do: {remedy}\n"),
+    }
+}
+
 fn paragraph(why: &Why) -> String {
-    let mut text = format!("{}\n{}", why.summary, advice(why));
+    let advice = advice(why);
+    let mut text = format!("{}\n{}{advice}", why.summary, verdict(why, &advice));
     if why.is_healthy() && why.can_fail_over {
         let last = why
             .forecast
@@ -201,6 +219,7 @@ mod tests {
             address: "h:1".to_owned(),
             state: "healthy".to_owned(),
             summary: format!("{name} is healthy."),
+            verdict: Verdict::default(),
             can_fail_over: true,
             obstacle: None,
             forecast: Forecast {

@@ -104,10 +104,10 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
         Deferred::DeclareDestroyed(name, server) => operations.declare_destroyed(by, name, server).await,
         Deferred::Pause(names, on) => operations.set_paused(by, names, on).await,
         Deferred::Downtime(server, seconds, reason) => {
-            operations.downtime(by, &server, seconds, reason).await
+            operations.downtime(by, &server, seconds, reason, None).await
         }
         Deferred::Drain(server) => {
-            return match operations.drain(by, &server, false).await {
+            return match operations.drain(by, &server, false, None).await {
                 Ok((_, state)) if state.may_stop() => done,
                 Ok((_, state)) => ErrorReply::raw(format!("TRYAGAIN {state}")).into(),
                 Err(error) => refusal(error).into(),
@@ -192,7 +192,7 @@ pub(crate) fn refusal(error: ControlError) -> ErrorReply {
             ErrorReply::set_invalid(&option, &value)
         }
         ControlError::Rejected(other) => ErrorReply::err(other),
-        ControlError::NoMajority(text) => ErrorReply::noquorum(text),
+        ControlError::NoMajority(text) | ControlError::Disabled(text) => ErrorReply::noquorum(text),
         ControlError::Unknown(text) => ErrorReply::outcome_unknown(text),
         ControlError::NoGoodReplica => ErrorReply::no_good_replica(),
         ControlError::Refused(text) => ErrorReply::err(text),

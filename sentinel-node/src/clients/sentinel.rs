@@ -239,7 +239,7 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
         SentinelRequest::Remove(name) => master_write(context, &name, |master| Command::Remove { master })?,
         SentinelRequest::Failover { master, kind } => {
             let (name, kind) = (existing(context, &master)?, kind?);
-            Deferred::Write(Write::Failover(name, kind))
+            Deferred::Write(Write::Failover(name, kind, None))
         }
         // The sentinels would send the servers' password to this address.
         SentinelRequest::AddReplica(..) if context.settings.is_open_for("sentinel|add-replica") => {

@@ -37,7 +37,7 @@ impl Operations {
                 .iter()
                 .find_map(|name| name.reason.as_deref())
                 .or(members.reason.as_deref());
-            return Err(ControlError::NoMajority(format!(
+            return Err(ControlError::Disabled(format!(
                 "this sentinel has not joined a cluster yet: {}",
                 cause.unwrap_or("try again")
             )));

@@ -107,6 +107,7 @@ impl Operations {
                     target,
                     accept_loss: true,
                 },
+                None,
             ),
             _ => requests::keep_masters_data(group, report)?.into(),
         };

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use sentinel_core::clients::stale_reads::StaleReads;
 use sentinel_core::commit::{Attribution, Command};
+use sentinel_core::operators::requests;
 use sentinel_proto::MasterName;
 
 pub(crate) use boot_role::BootAnswer;
@@ -43,10 +44,12 @@ impl Operations {
             // A reset may be what lets the cluster form.
             Write::Commit(command) if matches!(**command, Command::Reset { .. }) => {}
             Write::Commit(_) => self.await_forming(None).await,
-            Write::Failover(master, _) | Write::Override(master, _) => self.await_forming(Some(master)).await,
+            Write::Failover(master, ..) | Write::Override(master, _) => {
+                self.await_forming(Some(master)).await
+            }
             Write::Monitor(..) | Write::Members(_) => {}
         }
-        if let Write::Failover(master, kind) = &write
+        if let Write::Failover(master, kind, _) = &write
             && self.is_master_already(master, kind).await?
         {
             return Ok(String::new());
@@ -57,6 +60,18 @@ impl Operations {
     /// [`Self::write`] without its text.
     pub(crate) async fn change(&self, by: Attribution, write: impl Into<Write>) -> Result {
         self.write(by, write.into()).await.map(drop)
+    }
+
+    /// Given a config epoch, refuses if the master has been replaced since.
+    pub(crate) async fn expect_epoch(&self, master: &MasterName, config_epoch: Option<u64>) -> Result {
+        if config_epoch.is_some() && !self.view.state.load().is_unjoined() {
+            self.control.catch_up().await?;
+        }
+        Ok(requests::expect_epoch(
+            &self.view.state.load(),
+            master,
+            config_epoch,
+        )?)
     }
 
     /// Whether this sentinel is about to join a cluster or, given a master, to enable failover for it.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sentinel_core::commit::disabled::DisabledReason;
 use sentinel_core::commit::{Attribution, Group, Rejection};
 use sentinel_core::observe::preflight::sync::SILENT_S;
 use sentinel_core::operators::drain::{DrainFacts, Drained, drained, mark_command, successors};
@@ -22,9 +23,11 @@ impl Operations {
         by: Attribution,
         server: &HostPort,
         dry_run: bool,
+        config_epoch: Option<u64>,
     ) -> Result<(MasterName, Drained)> {
         let (group, server, observed) = self.observe(server)?;
         let (master, now) = (group.name.clone(), self.clock.wall());
+        self.expect_epoch(&master, config_epoch).await?;
         let state = drained(&group, &server, &observed, now);
         if dry_run {
             return Ok((master, state));
@@ -78,14 +81,22 @@ impl Operations {
             target,
             accept_loss: false,
         };
-        self.change(by, Write::Failover(master.clone(), kind)).await?;
-        Ok(Drained::HandOver)
+        let failover = Write::Failover(master.clone(), kind, Some(group.config_epoch));
+        let is_replaced =
+            || requests::expect_epoch(&self.view.state.load(), master, Some(group.config_epoch)).is_err();
+        match self.change(by, failover).await {
+            Err(ControlError::Refused(_)) if is_replaced() => Ok(Drained::FailingOver),
+            started => started.map(|()| Drained::HandOver),
+        }
     }
 
     /// Returns a server's group, its recorded address, and the monitors' observations.
     fn observe(&self, server: &HostPort) -> Result<(Arc<Group>, HostPort, DrainFacts)> {
         let reader = self.reader();
-        if reader.state.is_unjoined() || !reader.has_majority() {
+        if reader.state.is_unjoined() {
+            return Err(ControlError::Disabled(DisabledReason::Unjoined.to_string()));
+        }
+        if !reader.has_majority() {
             return Err(ControlError::NoMajority(
                 "no failover is possible now: 'sentinelctl members' shows which sentinels are missing"
                     .to_owned(),
@@ -104,7 +115,15 @@ impl Operations {
         server: &HostPort,
         seconds: u64,
         reason: String,
+        config_epoch: Option<u64>,
     ) -> Result {
+        let master = self
+            .reader()
+            .group_of_server(server)
+            .map(|(group, _)| group.name.clone());
+        if let Some(master) = master {
+            self.expect_epoch(&master, config_epoch).await?;
+        }
         let command = {
             let reader = self.reader();
             let known = reader

@@ -40,6 +40,8 @@ fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
     vec![Explanation {
         preferred: None,
         stall: None,
+        failing_replicas: Vec::new(),
+        unlinked_replicas: Vec::new(),
         safeguards: Vec::new(),
         master: name("m"),
         address: at(6379),

@@ -280,8 +280,8 @@ impl Control for Recorder {
             Write::Monitor(master, address, options) => {
                 format!("monitor {master} {address} {}", options.odown_quorum)
             }
-            Write::Failover(master, FailoverKind::Plain) => format!("failover {master}"),
-            Write::Failover(master, FailoverKind::To { target, accept_loss }) => {
+            Write::Failover(master, FailoverKind::Plain, _) => format!("failover {master}"),
+            Write::Failover(master, FailoverKind::To { target, accept_loss }, _) => {
                 format!("failover {master} to {target} {accept_loss}")
             }
             Write::Members(other @ (MembersWrite::ForgetAbsent | MembersWrite::Recover { .. })) => {

@@ -1,6 +1,7 @@
 //! Times every command, route and subcommand at a small size and at the limit, along each [`Axis`].
 
 mod catalog;
+mod console;
 mod proxy;
 mod report;
 mod shapes;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::site::Axis;
-use super::{proxy, shapes};
+use super::{console, proxy, shapes};
 
 /// An axis and a size. The proxy's rows have none.
 pub(super) type Place = Option<(Axis, usize)>;
@@ -18,7 +18,7 @@ enum Measure {
     Ratio,
 }
 
-const TARGETS: [(&str, Option<Axis>, Measure, f64); 21] = [
+const TARGETS: [(&str, Option<Axis>, Measure, f64); 23] = [
     (shapes::KILL, Some(Axis::Replicas), Measure::Ratio, 1.0),
     (shapes::WHY, Some(Axis::Replicas), Measure::Value, 1_000.0),
     (shapes::CRASH, Some(Axis::Replicas), Measure::Value, 1_500.0),
@@ -45,6 +45,8 @@ const TARGETS: [(&str, Option<Axis>, Measure, f64); 21] = [
         Measure::Value,
         500.0,
     ),
+    (console::USABLE, Some(Axis::Masters), Measure::Value, 2_000.0),
+    (console::FREEZE, Some(Axis::Masters), Measure::Value, 200.0),
     (shapes::BEHIND_SCRAPE, Some(Axis::Masters), Measure::Value, 20.0),
     ("SENTINEL MASTERS", Some(Axis::Masters), Measure::Ratio, 1.0),
     ("INFO", Some(Axis::Masters), Measure::Ratio, 1.0),

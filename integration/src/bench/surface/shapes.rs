@@ -14,7 +14,7 @@ use crate::bench::stats::percentile;
 use crate::harness::http;
 use crate::harness::sentinel::GROUP;
 use crate::harness::time::{ms_since, now, pause};
-use crate::harness::wait::wait_for;
+use crate::harness::wait::{wait_for, wait_for_every};
 
 pub(super) const CRASH: &str = "kill to new address, with crash detection";
 pub(super) const KILL: &str = "kill to new address";
@@ -52,17 +52,38 @@ pub(super) fn before_walk(site: &mut Site, axis: Axis, size: usize) -> Result<Fi
 
 /// Takes the measurements that kill servers or leave memory behind.
 pub(super) fn after_walk(site: &mut Site, axis: Axis) -> Result<Figures> {
-    let is_ours = site.program.is_ours();
+    let (is_ours, admin) = (site.program.is_ours(), site.node().admin_port());
     match (&mut site.servers, axis) {
         (Servers::Models(sentinels, servers), _) if is_ours => {
             sentinels.wait_ready(TIMEOUT)?;
+            let tenth = Vec::from_iter((0..sentinels.groups).step_by(10));
+            let mut figures = super::console::measure(admin, || {
+                kill_masters(sentinels, servers, &tenth, TIMEOUT).map(drop)
+            })?;
+            servers.revive()?;
+            wait_for_every(
+                Duration::from_secs(1),
+                "the old masters are replicas",
+                TIMEOUT,
+                || {
+                    let all = http::get_json(admin, "/v1/masters")?;
+                    ensure!(
+                        all.as_array()
+                            .context("no list")?
+                            .iter()
+                            .all(|master| master["replicas_attached"] == 2)
+                    );
+                    Ok(())
+                },
+            )?;
             let deaths = kill_masters(sentinels, servers, &Vec::from_iter(0..sentinels.groups), TIMEOUT)?;
             ensure!(deaths.left == 0, "{} masters were not replaced", deaths.left);
             let after_odown_ms = deaths.last_ms - DOWN_AFTER_MS as f64;
-            Ok(vec![
+            figures.extend([
                 (ALL_DIE, deaths.after_odown_ms.max(after_odown_ms)),
                 (FALSE_EVENTS, deaths.false_recoveries as f64),
-            ])
+            ]);
+            Ok(figures)
         }
         (_, Axis::Replicas | Axis::Sentinels) => {
             let mut figures = Vec::new();

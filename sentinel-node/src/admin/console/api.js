@@ -1,17 +1,21 @@
 // Requests to the port that served this page, with the token if there is one. It is kept for this tab only.
 
 const KEY = "sentinel-token";
-/** A sentinel answers within milliseconds; through a bad network in a few seconds. */
-const PATIENCE_MS = 5000;
+const READ_MS = 5000;
+/** As long as the command line waits. */
+const CHANGE_MS = 20000;
 
-/** The sentinel answered that it will not, why, and what to do. */
-export class Refused extends Error {
+/** The sentinel answered with an error and its remedy. */
+export class Problem extends Error {
   constructor(status, problem) {
     super(problem.error);
     this.status = status;
     this.remedy = problem.remedy;
   }
 }
+
+/** Whether a failed change is certain not to have been applied. */
+export const isRefusal = (error) => error instanceof Problem && error.status !== 504;
 
 export const token = () => sessionStorage.getItem(KEY) ?? "";
 
@@ -20,42 +24,25 @@ export function setToken(text) {
   else sessionStorage.removeItem(KEY);
 }
 
-async function request(path, method, signal) {
-  const headers = token() ? { Authorization: `Bearer ${token()}` } : {};
-  const response = await fetch(path, { method, headers, signal, cache: "no-store" });
-  if (response.ok) return response;
-  const problem = await response.json().catch(() => null);
-  if (problem?.error) throw new Refused(response.status, problem);
-  throw new Error(`it answered ${response.status}`);
-}
-
-async function json(path, method) {
-  const response = await request(path, method, AbortSignal.timeout(PATIENCE_MS));
-  return response.json();
-}
-
-export const get = (path) => json(path, "GET");
-export const post = (path) => json(path, "POST");
-
-/** "v1/masters/NAME/failover?to=..." with what the names contain escaped. */
-export function path(parts, query = {}) {
-  const tail = new URLSearchParams(query).toString();
-  return `v1/${parts.map(encodeURIComponent).join("/")}${tail ? `?${tail}` : ""}`;
-}
-
-/** Gives `take` each event after `after` until the stream ends. EventSource could send no token. */
-export async function follow(after, take, signal) {
-  const response = await request(path(["events", "stream"], { after, limit: 1000 }), "GET", signal);
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let text = "";
-  for (;;) {
-    const { done, value } = await reader.read();
-    if (done) return;
-    const messages = (text + value).split("\n\n");
-    text = messages.pop();
-    for (const message of messages) {
-      const data = message.split("\n").filter((line) => line.startsWith("data:"));
-      if (data.length) take(JSON.parse(data.map((line) => line.slice(5)).join("\n")));
-    }
+async function request(path, method, limitMs, bearer) {
+  const headers = bearer ? { Authorization: `Bearer ${bearer}` } : {};
+  let response;
+  try {
+    response = await fetch(path, { method, headers, signal: AbortSignal.timeout(limitMs), cache: "no-store" });
+    if (response.ok) return await response.json();
+  } catch (error) {
+    throw new Error(error.name === "TimeoutError" ? `this sentinel did not answer within ${limitMs / 1000} s` : "the connection to this sentinel failed");
   }
+  const problem = await response.json().catch(() => null);
+  throw problem?.error ? new Problem(response.status, problem) : new Error(`the request was answered with status ${response.status}`);
+}
+
+export const get = (path, bearer = token()) => request(path, "GET", READ_MS, bearer);
+export const post = (path) => request(path, "POST", CHANGE_MS, token());
+
+/** "v1/masters/NAME/failover?to=...". A space, which the sentinel ignores, keeps the browser from removing the names "." and "..". */
+export function path(parts, query = {}) {
+  const segment = (part) => encodeURIComponent([".", ".."].includes(part) ? `${part} ` : part);
+  const tail = new URLSearchParams(query).toString();
+  return `v1/${parts.map(segment).join("/")}${tail ? `?${tail}` : ""}`;
 }

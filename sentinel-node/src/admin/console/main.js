@@ -1,118 +1,65 @@
-// The page: asks the sentinel every two seconds while somebody looks, at once when something happens, and never else.
+// Draws the page from the last round of requests, and dispatches what the operator presses.
 
-import { Refused, get, path, setToken, token } from "./api.js";
+import { access, mayAct, signIn, signOut } from "./access.js";
+import { token } from "./api.js";
 import { changes } from "./changes.js";
+import * as dialog from "./dialog.js";
 import { byId, h, update } from "./dom.js";
-import * as events from "./events.js";
-import { masters, ranked, verdict } from "./masters.js";
+import { events } from "./events.js";
+import { UNKNOWN, masters, matching, overview, ranked } from "./masters.js";
 import { members } from "./members.js";
 import * as orders from "./orders.js";
-import { clock, duration } from "./words.js";
+import { age, isFresh, poll, refresh, start } from "./poll.js";
+import { clock, duration, moment } from "./words.js";
 
-const EVERY_MS = 2000;
-/** After an event. */
-const SOON_MS = 150;
-const SHOWN_CHANGES = 20;
-/** A sentinel with many masters takes longer to answer: it is asked less often. */
-const SHARE = 5;
+/** Drawing thousands of masters would freeze the page. */
+const PAGE_SIZE = 50;
 
-const seen = { status: null, why: [], members: null, audit: [], detail: null, at: 0 };
-/** The master whose servers are shown. */
-let open = named();
-let isFirst = true;
-let failed = null;
-let timer = null;
-let isAsking = false;
-let isWanted = false;
+/** The name of the master whose servers are shown. It may be unknown. */
+let open = linked();
+/** The page has yet to scroll to it. */
+let isLinkNew = open !== null;
+let limit = PAGE_SIZE;
+/** The round that is drawn, and its masters in order. */
+let drawn = { seen: null, all: [] };
 
 /** The address ends with "#/NAME" of the open master. */
-function named() {
+function linked() {
+  const text = location.hash.startsWith("#/") ? location.hash.slice(2) : "";
   try {
-    return location.hash.startsWith("#/") ? decodeURIComponent(location.hash.slice(2)) : null;
+    return decodeURIComponent(text) || null;
   } catch {
-    return null;
+    return text;
   }
 }
 
-const mayAct = () => ["operator", "admin"].includes(seen.status?.role);
-
-function say(text) {
-  update(byId("said"), text);
-  setTimeout(() => byId("said").textContent === text && update(byId("said")), 8000);
-}
-
-function tellChanges(masters) {
-  for (const { name, address } of masters) {
-    const before = seen.status?.masters.find((master) => master.name === name);
-    if (before && before.address !== address) say(`${name}: ${address} is the master now, replacing ${before.address}`);
-  }
-}
-
-async function ask() {
-  const status = await get(path(["status"]));
-  const group = await get(path(["members"]));
-  const audit = await get(path(["audit"], { limit: SHOWN_CHANGES }));
-  // A sentinel that is too busy to explain still says how things are.
-  const why = await get(path(["why"])).catch((error) => (error instanceof Refused && error.status === 504 ? [] : Promise.reject(error)));
-  const all = ranked(status, why);
-  const isKnown = () => status.masters.some((master) => master.name === open);
-  if (isFirst && !isKnown()) open = all[0]?.master.name ?? null;
-  isFirst = false;
-  const detail = isKnown() ? await get(path(["masters", open])) : null;
-  if (detail) detail.sight = await get(path(["masters", detail.name, "sight"])).catch(() => []);
-  tellChanges(status.masters);
-  Object.assign(seen, { status, why, members: group, audit, detail, at: Date.now() });
-}
-
-async function look() {
-  clearTimeout(timer);
-  if (document.hidden) return;
-  isWanted = isAsking;
-  if (isAsking) return;
-  isAsking = true;
-  const began = performance.now();
-  try {
-    await ask();
-    failed = null;
-    events.start(soon);
-  } catch (error) {
-    failed = { error, since: failed?.since ?? (seen.at || Date.now()) };
-  }
-  isAsking = false;
-  show();
-  // Without a token there is nothing to ask for again.
-  if (failed?.error.status === 401) {
-    events.stop();
-    return;
-  }
-  const took = performance.now() - began;
-  timer = setTimeout(look, isWanted ? SOON_MS : Math.max(EVERY_MS, took * SHARE));
-}
-
-function soon() {
-  if (isAsking) isWanted = true;
-  else {
-    clearTimeout(timer);
-    timer = setTimeout(look, SOON_MS);
+function take(seen) {
+  const before = new Map(drawn.all.map(({ master }) => [master.name, master.address]));
+  const isFirst = drawn.seen === null;
+  drawn = { seen, all: seen ? ranked(seen) : [] };
+  const [moved, ...more] = drawn.all.map(({ master }) => master).filter(({ name, address }) => before.has(name) && before.get(name) !== address);
+  const isBusy = byId("said").querySelector("button") !== null;
+  if (moved && !isBusy) dialog.say(more.length ? `${more.length + 1} masters have been replaced` : `${moved.name}: ${moved.address} is the master now`);
+  if (isFirst && open === null && drawn.all.length > 0) {
+    open = drawn.all[0].master.name;
+    refresh();
   }
 }
 
 function trouble() {
-  if (!failed) return null;
-  const { error, since } = failed;
-  if (error.status === 401) {
+  const { error, seen } = poll;
+  const enter = h("button", { type: "button", "data-do": "sign-in" }, "Enter a token");
+  if (error?.status === 401) {
     return h("div", { class: "notice warn" },
-      h("p", null, h("strong", null, token() ? "This sentinel does not know your token" : "This sentinel requires a token")),
-      h("button", { type: "button", "data-do": "sign-in" }, "Enter a token"));
+      h("p", null, h("strong", null, token() ? "This sentinel does not know your token" : "This sentinel requires a token")), enter);
   }
-  if (error instanceof Refused) {
-    return h("div", { class: "notice warn" }, h("p", null, h("strong", null, `Not shown: ${error.message}`)), h("p", null, error.remedy),
-      error.status === 403 && h("button", { type: "button", "data-do": "sign-in" }, "Enter a token"));
-  }
+  if (isFresh() || !(error || seen)) return null;
+  const cause = error?.message ?? "this sentinel answers too slowly";
   return h("div", { class: "notice bad" },
-    h("p", null, h("strong", null, `This sentinel has not answered since ${clock(since)}`),
-      h("span", { "aria-hidden": "true" }, ` (${duration(Date.now() - since)})`)),
-    h("p", null, seen.status ? "The data below is from that time. " : "", "Try the console of another sentinel."));
+    h("p", null, h("strong", null, seen ? "Out of date: " : "Nothing can be shown: "), `${cause}.`),
+    seen && h("p", null, `The data below is from ${moment(seen.at)}, and actions are disabled.`),
+    h("p", null, h("strong", null, "What to do: "), error?.remedy ?? "open the console of another sentinel"),
+    error?.status === 403 && enter);
 }
 
 function remarks({ node }) {
@@ -123,70 +70,84 @@ function remarks({ node }) {
   ];
 }
 
-function access() {
-  const role = seen.status?.role;
-  const text = role ? `Signed in as ${role}` : token() && seen.status ? "This token is not known" : "";
-  return [
-    h("span", { class: "role" }, text),
-    h("button", { type: "button", "data-do": token() ? "sign-out" : "sign-in", "data-key": "sign" }, token() ? "Sign out" : "Sign in"),
-  ];
+function showAge() {
+  update(byId("age"), poll.seen && `read ${age() < 1000 ? "0 s" : duration(age() - age() % 1000).replace(".0", "")} ago`);
+}
+
+function showMasters() {
+  const { seen: { status, detail }, all } = drawn;
+  const found = matching(all, byId("filter").value);
+  const shown = found.filter(({ master }, index) => index < limit || master.name === open);
+  const isUnknown = open !== null && !all.some(({ master }) => master.name === open);
+  const page = { open, detail, sentinels: status.sentinels, role: status.role, mayAct: mayAct(status.role), isFresh: isFresh() };
+  byId("filter").hidden = all.length < 2 && byId("filter").value === "";
+  update(byId("master-list"),
+    isUnknown && h("p", { class: "notice warn", role: "alert" }, `This sentinel has no master named ${open}.`),
+    masters(shown, page),
+    found.length === 0 && all.length > 0 && h("p", { class: "quiet" }, "No master matches the filter."),
+    found.length > shown.length && h("button", { type: "button", "data-do": "more", "data-key": "more" }, `Show more (${found.length - shown.length} left)`));
+  const fold = isLinkNew && byId("master-list").querySelector("[aria-expanded=true]");
+  if (fold) {
+    fold.focus({ preventScroll: true });
+    if (fold.getBoundingClientRect().top > innerHeight / 2 || fold.getBoundingClientRect().top < 0) fold.scrollIntoView();
+  }
+  // The page grows when the details arrive, and can then scroll further.
+  if (isUnknown || detail?.name === open) isLinkNew = false;
 }
 
 function show() {
+  const { seen } = poll;
+  if (seen !== drawn.seen) take(seen);
   update(byId("trouble"), trouble());
-  update(byId("access"), access());
-  document.body.classList.toggle("stale", failed !== null);
-  byId("columns").hidden = !seen.status;
-  if (!seen.status) return;
-  const { status, why, detail } = seen;
-  const all = ranked(status, why);
-  const { kind, text } = verdict(all);
+  update(byId("access"), access(seen?.status));
+  document.body.classList.toggle("stale", !isFresh());
+  byId("columns").hidden = !seen;
+  showAge();
+  dialog.redraw();
+  if (!seen) {
+    document.title = "? Sentinel";
+    ["here", "verdict", "master-list", "members", "changes", "events"].forEach((id) => update(byId(id)));
+    return;
+  }
+  const { status } = seen;
+  const { kind, sign, text } = isFresh() ? overview(drawn.all) : { ...UNKNOWN, text: "The present state is unknown" };
   const here = status.sentinels.find((sentinel) => sentinel.this);
-  document.title = failed ? "? Sentinel" : `${{ good: "✓", warn: "!", bad: "✕" }[kind]} ${text} – Sentinel`;
+  document.title = `${sign} ${text} (read at ${clock(seen.at)}) – Sentinel`;
   update(byId("here"), `as seen from ${here?.address ?? "this sentinel"}, version ${status.node.version}`);
-  update(byId("verdict"), h("p", { class: kind }, text), remarks(status));
-  update(byId("master-list"), masters(all, { open, detail, sentinels: status.sentinels, notice: status.node.not_acting, mayAct: mayAct() }));
+  update(byId("verdict"), h("p", { class: kind }, text), isFresh() && remarks(status));
+  showMasters();
   update(byId("members"), members(seen.members, status.node));
   update(byId("changes"), changes(seen.audit));
-}
-
-function signIn() {
-  update(byId("dialog"),
-    h("h2", { id: "dialog-title" }, "Sign in"),
-    h("form", { id: "token-form" },
-      h("label", { for: "token" }, "Token"),
-      h("input", { id: "token", type: "password", autocomplete: "off", spellcheck: "false", required: true }),
-      h("p", { class: "quiet" }, "It is kept for this tab only. ", h("code", null, "sentinelctl token operator NAME"), " creates one."),
-      h("div", { class: "choice" },
-        h("button", { type: "button", "data-do": "close" }, "Cancel"), h("button", { type: "submit", class: "main" }, "Sign in"))));
-  byId("dialog").showModal();
+  update(byId("events"), events(seen.events));
 }
 
 function toggle(name) {
   open = open === name ? null : name;
   history.replaceState(null, "", open ? `#/${encodeURIComponent(open)}` : location.pathname);
   show();
-  look();
+  refresh();
 }
 
-const master = (name) => seen.status.masters.find((one) => one.name === name);
+/** An action on the open master, as it is drawn. */
+const order = (begin) => ({ server }) => (isFresh() ? begin(drawn.seen.detail, server) : show());
 
 const actions = {
   "open": ({ master: name }) => toggle(name),
-  "switchover": () => orders.switchover(seen.detail, say),
-  "pause": ({ master: name }) => orders.pause(master(name), say),
-  "resume": ({ master: name }) => orders.resume(master(name), say),
-  "drain": ({ server }) => orders.drain(server, say),
-  "downtime": ({ server, resting }) => orders.downtime(server, resting !== undefined, say),
-  "choose": (_, radio) => orders.choose(radio.value),
-  "confirm": () => orders.confirm().then(soon),
-  "close": () => orders.close(),
-  "sign-in": signIn,
-  "sign-out": () => {
-    setToken("");
-    // What was shown to the token goes with it.
-    location.reload();
+  "more": () => {
+    limit += PAGE_SIZE;
+    showMasters();
   },
+  "switchover": order(orders.switchover),
+  "pause": order(orders.pause),
+  "resume": order(orders.resume),
+  "drain": order(orders.drain),
+  "downtime": order(orders.downtime),
+  "choose": (_, radio) => dialog.choose(radio.value),
+  "confirm": dialog.confirm,
+  "close": dialog.close,
+  "dismiss": () => byId("said").replaceChildren(),
+  "sign-in": () => signIn(refresh),
+  "sign-out": signOut,
 };
 
 document.addEventListener("click", (event) => {
@@ -196,23 +157,20 @@ document.addEventListener("click", (event) => {
 
 document.addEventListener("submit", (event) => {
   event.preventDefault();
-  setToken(byId("token").value.trim());
-  byId("dialog").close();
-  look();
+  dialog.confirm();
 });
 
-function attend() {
-  if (document.hidden) {
-    clearTimeout(timer);
-    events.stop();
-  } else {
-    look();
-  }
-}
+byId("filter").addEventListener("input", () => {
+  limit = PAGE_SIZE;
+  showMasters();
+});
 
 window.addEventListener("hashchange", () => {
-  open = named() ?? open;
-  look();
+  if (linked() === null) return;
+  [open, isLinkNew, byId("filter").value] = [linked(), true, ""];
+  show();
+  refresh();
 });
-document.addEventListener("visibilitychange", attend);
-attend();
+
+setInterval(showAge, 1000);
+start(() => open, show);

@@ -1,4 +1,4 @@
-// The masters, those in trouble first, each with the words of `why` and what to do. One is open and shows its servers.
+// The list of masters, each with the verdict of `why`. One is open, and shows its servers and failovers.
 
 import { h } from "./dom.js";
 import { sight } from "./sight.js";
@@ -6,104 +6,107 @@ import { timeline } from "./timeline.js";
 import { topology } from "./topology.js";
 import { count } from "./words.js";
 
-const WELL = { rank: 0, kind: "good", sign: "✓", text: "healthy" };
+const LOOKS = {
+  critical: { rank: 0, kind: "bad", sign: "✕" },
+  warning: { rank: 1, kind: "warn", sign: "!" },
+  notice: { rank: 3, kind: "info", sign: "i" },
+  ok: { rank: 4, kind: "good", sign: "✓" },
+};
+/** For old data, and for a master that was added during the round. */
+export const UNKNOWN = { rank: 2, kind: "none", sign: "?" };
 
-/** How a master is, in a word; the highest rank is the worst. */
-export function judge(master, why) {
-  const bad = (rank, text) => ({ rank, kind: "bad", sign: "✕", text });
-  const warn = (rank, text) => ({ rank, kind: "warn", sign: "!", text });
-  if (why?.obstacle?.reason === "no-majority") return bad(7, "no majority");
-  const sync = why?.durability?.state;
-  if (sync === "void" || sync === "held") return bad(6, `sync ${sync}`);
-  if (master.downtimes.some((downtime) => downtime.server === master.address)) return warn(1, "downtime");
-  if (why?.state === "down" || master.status === "odown") return bad(6, "down");
-  if (why?.state === "failing-over") return bad(5, "failing over");
-  if (why?.state === "suspect") return warn(4, "suspect");
-  if (master.paused) return warn(1, "paused");
-  if (sync && sync !== "healthy") return warn(4, `sync ${sync}`);
-  if (why?.remarks.length > 0) return warn(4, why.state === "parked" ? "parked" : "needs a decision");
-  if (why?.obstacle?.reason === "downtime") return warn(1, "downtime");
-  if (why && !why.can_fail_over) return warn(3, "no successor");
-  if (master.replicas_attached + master.downtimes.length < master.replicas) return warn(2, "replica unreachable");
-  return WELL;
-}
+const natural = new Intl.Collator(undefined, { numeric: true });
 
-/** All masters with their judgements, trouble first. */
-export function ranked(status, explained) {
-  const whys = new Map(explained.map((why) => [why.master, why]));
+/** All masters with their verdicts, the most urgent first. */
+export function ranked({ status, why }) {
+  const whys = new Map(why.map((one) => [one.master, one]));
   const all = status.masters.map((master) => {
     const why = whys.get(master.name);
-    return { master, why, state: judge(master, why) };
+    return { master, why, label: why?.verdict.label ?? "not checked yet", look: LOOKS[why?.verdict.severity] ?? UNKNOWN };
   });
-  return all.sort((a, b) => b.state.rank - a.state.rank || a.master.name.localeCompare(b.master.name));
+  return all.sort((a, b) => a.look.rank - b.look.rank || natural.compare(a.master.name, b.master.name));
 }
 
 /** One sentence about all of them. */
-export function verdict(all) {
-  const ill = all.filter(({ state }) => state.rank > 0);
-  if (all.length === 0) return { kind: "warn", text: "No master is monitored" };
+export function overview(all) {
+  const ill = all.filter(({ look }) => look !== LOOKS.ok);
+  if (all.length === 0) return { ...LOOKS.warning, text: "No master is monitored" };
   if (ill.length === 0) {
-    return { kind: "good", text: all.length === 1 ? `${all[0].master.name} is healthy` : `All ${all.length} masters are healthy` };
+    return { ...LOOKS.ok, text: all.length === 1 ? `${all[0].master.name} is healthy` : `All ${all.length} masters are healthy` };
   }
-  const named = ill.slice(0, 3).map(({ master, state }) => `${master.name}: ${state.text}`).join(", ");
-  const more = ill.length > 3 ? `, and ${ill.length - 3} more` : "";
-  return { kind: ill[0].state.kind, text: named + more };
+  const named = ill.slice(0, 3).map(({ master, label }) => `${master.name}: ${label}`).join(", ");
+  return { ...ill[0].look, text: named + (ill.length > 3 ? `, and ${ill.length - 3} more` : "") };
 }
 
-function orders({ master }) {
+/** The masters whose name, address or verdict contains the text. */
+export function matching(all, text) {
+  const wanted = text.trim().toLowerCase();
+  return all.filter(({ master, label }) => [master.name, master.address, label].some((part) => part.toLowerCase().includes(wanted)));
+}
+
+function orders(master, { mayAct, isFresh, role }) {
+  if (!mayAct) {
+    return h("p", { class: "quiet rights" }, role ? `Actions need an operator's token, and yours is a ${role}'s.` : "Sign in as an operator for actions.");
+  }
   // Without keys one takes the place of the other, and the focus stays.
-  const order = (what, text) => h("button", { type: "button", "data-do": what, "data-master": master.name }, text);
-  const isHeld = master.paused || master.suspended_for !== null;
+  const order = (what, text) => h("button", { type: "button", "data-do": what, disabled: !isFresh }, text);
   return h("div", { class: "orders", role: "group", "aria-label": `Actions for ${master.name}` },
     order("switchover", "Switch over…"),
-    isHeld ? order("resume", "Resume…") : order("pause", "Pause…"));
+    master.paused || master.suspended_for !== null ? order("resume", "Resume…") : order("pause", "Pause…"));
 }
 
-function words(why, state, isOpen, notice) {
-  if (!why) return null;
-  // The notice at the top of the page has this remedy.
-  const remedy = !(notice && why.obstacle?.reason === "no-majority") && why.obstacle?.remedy;
-  const given = new Set([remedy]);
-  const isNew = (advice) => !given.has(advice) && given.add(advice);
+/** The summary, then each cause and remedy once. A closed master has only those of its verdict. */
+function words(why, isOpen) {
+  const given = new Set([""]);
+  const isNew = (text) => !why.summary.includes(text) && !given.has(text) && given.add(text);
+  function advice(cause, remedy) {
+    const parts = [isNew(cause) && `${cause}. `, isNew(remedy) && [h("strong", null, "What to do: "), remedy]];
+    return parts.some(Boolean) && h("p", { class: "remedy" }, parts);
+  }
+  const safeguard = ({ option, text, remedy }) => (remedy ? advice(`${option} is not in force: ${text}`, remedy)
+    : h("p", { class: "summary quiet" }, `${option} is in force: ${text}.`));
   return [
     h("p", { class: "summary" }, why.summary),
-    remedy && h("p", { class: "remedy" }, h("strong", null, "What to do: "), remedy),
-    why.remarks.map((remark) => h("p", { class: "remedy" }, `${remark.text}. `,
-      isNew(remark.remedy) && [h("strong", null, "What to do: "), remark.remedy])),
-    (why.safeguards ?? []).map(({ option, text, remedy }) => remedy
-      ? h("p", { class: "remedy" }, `${option} is not in force: ${text}. `, h("strong", null, "What to do: "), remedy)
-      : h("p", { class: "summary" }, `${option} is in force: ${text}.`)),
-    why.obstacle?.reason === "no-good-replica" && h("ul", { class: "reasons" },
-      why.forecast.refused.map(({ replica, text }) => h("li", null, h("span", { class: "address" }, replica), `: ${text}`))),
-    isOpen && !remedy && state.text === "replica unreachable" && h("p", { class: "remedy" },
-      h("strong", null, "What to do: "), "check the replicas marked below"),
+    advice(why.verdict.cause, why.verdict.remedy),
+    isOpen && [
+      why.obstacle && advice(why.obstacle.text, why.obstacle.remedy),
+      why.remarks.map(({ text, remedy }) => advice(text, remedy)),
+      why.obstacle?.reason === "no-good-replica" && h("ul", { class: "reasons" },
+        why.forecast.refused.map(({ replica, text }) => h("li", null, h("span", { class: "address" }, replica), `: ${text}`))),
+      why.safeguards.map(safeguard),
+    ],
   ];
 }
 
-function parts(detail, sentinels, mayAct) {
-  if (!detail) return h("p", { class: "quiet" }, "Loading…");
+function parts(detail, page) {
+  if (!detail) return h("div", { class: "parts" }, h("p", { class: "quiet" }, "Loading…"));
   return [
-    h("h4", null, "Servers"), topology(detail.instances, mayAct, detail.downtimes),
-    h("h4", null, detail.plan ? "Failover under way" : "Last failover"), timeline(detail),
-    h("h4", null, "Observations"), sight(detail, sentinels),
+    orders(detail, page),
+    h("div", { class: "parts" },
+      h("h4", null, "Servers"), topology(detail, page),
+      h("h4", null, detail.plan ? "Failover under way" : "Last failover"), timeline(detail),
+      h("h4", null, "Observations"), sight(detail, page.sentinels)),
   ];
 }
 
-/** `open` is the name of the master whose details are shown, `detail` what is known of it. */
-export function masters(all, { open, detail, sentinels, notice, mayAct }) {
-  return all.map((one) => {
-    const { master, why, state } = one;
-    const isOpen = master.name === open;
-    const shown = detail?.name === master.name ? detail : null;
-    return h("article", { class: `master ${state.kind}`, "data-key": master.name },
+function marks({ paused, downtimes, draining }, label) {
+  const all = [paused && label !== "paused" && "paused", downtimes.length > 0 && `${downtimes.length} in downtime`, draining.length > 0 && `${draining.length} draining`];
+  return all.filter(Boolean).map((text) => h("span", { class: "mark" }, text));
+}
+
+/** `page.open` is the name of the master whose details are shown, and `page.detail` what is known of it. */
+export function masters(all, page) {
+  return all.map(({ master, why, label, look }) => {
+    const isOpen = master.name === page.open;
+    const { kind, sign } = page.isFresh ? look : UNKNOWN;
+    return h("article", { class: `master ${kind}`, "data-key": master.name },
       h("h3", null,
         h("button", { type: "button", class: "fold", "data-do": "open", "data-master": master.name, "aria-expanded": String(isOpen) },
-          h("span", { class: "badge" }, h("span", { class: "sign", "aria-hidden": "true" }, state.sign), state.text),
+          h("span", { class: "badge" }, h("span", { class: "sign", "aria-hidden": "true" }, sign), page.isFresh ? label : `was ${label}`),
           h("span", { class: "name" }, master.name),
-          h("span", { class: "address" }, master.address),
+          h("span", { class: "address" }, master.address), marks(master, label),
           h("span", { class: "followers" }, master.replicas === 0 ? "no replica" : `${master.replicas_attached} of ${count(master.replicas, "replica")}`))),
-      (isOpen || state.rank > 0) && words(why, state, isOpen, notice),
-      shown && isOpen && mayAct && orders(one),
-      isOpen && h("div", { class: "parts" }, parts(shown, sentinels, mayAct)));
+      why && page.isFresh && (isOpen || look !== LOOKS.ok) && words(why, isOpen),
+      isOpen && parts(page.detail?.name === master.name ? page.detail : null, page));
   });
 }

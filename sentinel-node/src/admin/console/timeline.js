@@ -57,12 +57,15 @@ function remarks(plan, master) {
     copy.failover_epoch === plan.failover_epoch && copy.server === plan.from && copy.writes !== null);
   if (counted) {
     said.push(`exactly ${count(counted.writes, "write")} of the old master discarded`);
-  } else if (plan.outcome !== undefined && plan.to) {
+  } else if (plan.outcome !== undefined && plan.timeline.some(({ step }) => step === "switched")) {
     const lost = plan.loss_bound_bytes;
     said.push(lost === 0 ? (plan.cause === "odown" ? "no write is known to be lost" : "no write was lost") : lost === null ? "the loss is unknown" : `estimated loss: ${bytes(lost)}, including an allowance for unseen writes`);
   }
   return said.join("; ");
 }
+
+/** How a finished failover ended, in one line. */
+export const outcome = (plan, master) => `${headline(plan)}; ${remarks(plan, master)}`;
 
 function picture(plan) {
   const whole = Math.max(...plan.timeline.filter(({ step }) => !AFTERWARDS.includes(step)).map((step) => step.offset_ms), 1);
@@ -94,6 +97,6 @@ export function timeline(master) {
     h("p", { class: "quiet" }, `Failover ${latest.failover_epoch}: ${remarks(latest, master)}.`),
     setAside(master),
     earlier.length > 0 && h("ul", { class: "earlier", "aria-label": "Earlier failovers" },
-      earlier.slice(0, 4).map((plan) => h("li", null, `${headline(plan)}; ${remarks(plan, master)}`))),
+      earlier.slice(0, 4).map((plan) => h("li", null, outcome(plan, master)))),
   ];
 }

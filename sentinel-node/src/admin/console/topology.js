@@ -3,8 +3,8 @@
 import { h } from "./dom.js";
 import { bytes, duration, evidence, moment } from "./words.js";
 
-/** How one server is: a class for its colour, a sign and words. */
-export function condition(server) {
+/** What the last probe found: a class for its colour, a sign and words. */
+function probed(server) {
   if (server.s_down_ms !== null) {
     return { kind: "bad", sign: "✕", text: `DOWN for ${duration(server.s_down_ms)}, ${evidence(server.evidence)}` };
   }
@@ -16,42 +16,45 @@ export function condition(server) {
   return { kind: "good", sign: "✓", text: `up${behind}` };
 }
 
-/** The same of one on which somebody works: that it is away is no fault. */
-function known(server, downtimes) {
-  const seen = condition(server);
-  const work = downtimes.find((downtime) => downtime.server === server.address);
-  if (!work) return seen;
-  const reason = work.reason ? `: ${work.reason}` : "";
-  const text = `${seen.text}; in downtime until ${moment(work.until)} (${work.by}${reason})`;
-  return { kind: seen.kind === "bad" ? "warn" : seen.kind, sign: seen.sign, text };
+const downtimeOf = (server, master) => master.downtimes.find((downtime) => downtime.server === server.address);
+
+/** The same with its drain and downtime. A server in downtime is expected to be down. */
+export function condition(server, master) {
+  const { kind, sign, text } = probed(server);
+  const work = downtimeOf(server, master);
+  const notes = [
+    master.draining.includes(server.address) && "draining",
+    work && `in downtime until ${moment(work.until)} (${work.by}${work.reason ? `: ${work.reason}` : ""})`,
+  ];
+  return { kind: work && kind === "bad" ? "warn" : kind, sign, text: [text, ...notes.filter(Boolean)].join("; ") };
 }
 
-function row(server, mayAct, downtimes) {
-  const { kind, sign, text } = known(server, downtimes);
-  const isResting = downtimes.some((downtime) => downtime.server === server.address);
+function row(server, master, { mayAct, isFresh }) {
+  const { kind, sign, text } = condition(server, master);
   const button = (what, text, label) => h("button",
-    { type: "button", class: "small", "data-do": what, "data-server": server.address, "data-resting": isResting, "aria-label": label }, text);
+    { type: "button", class: "small", "data-do": what, "data-server": server.address, "aria-label": label, disabled: !isFresh }, text);
   return h("div", { class: `server ${kind}` },
     h("span", { class: "sign", "aria-hidden": "true" }, sign),
     h("span", { class: "address" }, server.address),
     h("span", { class: "role" }, server.role === "master" ? "master" : "replica"),
     h("span", { class: "state" }, text),
     mayAct && h("span", { class: "acts" },
-      button("downtime", isResting ? "End downtime…" : "Downtime…", `Downtime of ${server.address}`),
+      button("downtime", downtimeOf(server, master) ? "End downtime…" : "Downtime…", `Downtime of ${server.address}`),
       server.s_down_ms === null && button("drain", "Drain…", `Drain ${server.address}`)));
 }
 
-/** `instances` and `downtimes` of GET /v1/masters/{name}: the master first. */
-export function topology([root, ...replicas], mayAct, downtimes) {
+/** `master` is the answer of GET /v1/masters/{name}. */
+export function topology(master, page) {
+  const [root, ...replicas] = master.instances;
   const left = new Set(replicas);
   const branch = (followers) => {
     const items = followers.filter((server) => left.delete(server)).map((server) =>
-      h("li", { "data-key": server.address }, row(server, mayAct, downtimes),
+      h("li", { "data-key": server.address }, row(server, master, page),
         branch(replicas.filter((other) => other.follows === server.address))));
     return items.length > 0 && h("ul", null, items);
   };
   const isBelow = (server) => replicas.some((other) => other.address === server.follows);
   const direct = branch(replicas.filter((server) => !isBelow(server)));
   // Those that are left follow each other in a circle.
-  return h("ul", { class: "tree" }, h("li", { "data-key": root.address }, row(root, mayAct, downtimes), direct, branch([...left])));
+  return h("ul", { class: "tree" }, h("li", { "data-key": root.address }, row(root, master, page), direct, branch([...left])));
 }

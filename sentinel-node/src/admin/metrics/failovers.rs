@@ -73,11 +73,30 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
             page.sample("server_held", &labels, 1);
         }
     }
+    verdicts(page, reader, all);
     better_priority(page, all);
     durability(page, all);
     safeguards(page, all);
     last_failover(page, reader);
     super::set_aside::write(page, reader);
+}
+
+fn verdicts(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
+    page.family(
+        "master_verdict",
+        "gauge",
+        "The master's most urgent problem, as why and the console name it.",
+    );
+    let members = reader.view.cluster();
+    for why in all {
+        let verdict = why.verdict(&crate::admin::why::warnings(reader, &members, why), "");
+        let labels = [
+            ("master", why.master.as_str()),
+            ("severity", verdict.severity.name()),
+            ("verdict", verdict.label),
+        ];
+        page.sample("master_verdict", &labels, 1);
+    }
 }
 
 fn better_priority(page: &mut Page, all: &[Explanation]) {

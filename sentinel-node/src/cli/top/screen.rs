@@ -9,7 +9,7 @@ use ratatui::widgets::{Block, Paragraph, Row, Table, TableState, Wrap};
 
 use crate::admin::model::{Event, Members};
 use crate::admin::why::Why;
-use sentinel_core::commit::RefusalReason;
+use sentinel_core::operators::Severity;
 
 use super::super::events::time_of_day;
 
@@ -61,7 +61,7 @@ impl Screen {
             Ok(mut snapshot) => {
                 snapshot
                     .masters
-                    .sort_by_key(|why| (why.can_fail_over, why.is_healthy()));
+                    .sort_by_key(|why| (why.verdict.rank(), why.can_fail_over));
                 let is_there = |name: &String| snapshot.masters.iter().any(|why| why.master == *name);
                 if !self.selected.as_ref().is_some_and(is_there) {
                     self.selected = snapshot.masters.first().map(|why| why.master.clone());
@@ -177,21 +177,11 @@ fn head_line(snapshot: &Snapshot) -> Line<'_> {
     Line::styled(text, Style::new().add_modifier(Modifier::BOLD))
 }
 
-fn lacks_replica(why: &Why) -> bool {
-    let unreachable = [RefusalReason::Down.name(), RefusalReason::Disconnected.name()];
-    why.is_healthy()
-        && why
-            .forecast
-            .refused
-            .iter()
-            .any(|refusal| unreachable.contains(&refusal.reason.as_str()))
-}
-
 fn color(why: &Why) -> Color {
-    match (why.state.as_str(), why.can_fail_over) {
-        ("healthy", true) if why.remarks.is_empty() && !lacks_replica(why) => Color::Green,
-        ("healthy" | "suspect", _) => Color::Yellow,
-        _ => Color::Red,
+    match why.verdict.severity.as_str() {
+        severity if severity == Severity::Ok.name() => Color::Green,
+        severity if severity == Severity::Critical.name() => Color::Red,
+        _ => Color::Yellow,
     }
 }
 
@@ -202,12 +192,12 @@ fn table(masters: &[Why]) -> Table<'_> {
             (None, Some(target)) => target.clone(),
             (None, None) => "another sentinel chooses".to_owned(),
         };
-        let state = if lacks_replica(why) {
-            "replica unreachable"
-        } else {
-            &why.state
-        };
-        let cells = [why.master.clone(), state.to_owned(), why.address.clone(), next];
+        let cells = [
+            why.master.clone(),
+            why.verdict.label.clone(),
+            why.address.clone(),
+            next,
+        ];
         Row::new(cells).style(Style::new().fg(color(why)))
     });
     let widths = [

@@ -101,12 +101,10 @@ fn a_refusal_longer_than_the_line_keeps_its_remedy() {
 }
 
 #[test]
-fn a_dead_replica_shows_in_the_row() {
+fn the_row_shows_the_verdict() {
     let mut master = why("m", "healthy", None);
-    master.forecast.refused =
-        serde_json::from_value(json!([{"replica": "a:1", "reason": RefusalReason::Down.name(), "text": ""}]))
-            .unwrap();
+    master.verdict.label = "replica down".to_owned();
     let mut screen = Screen::default();
     screen.update(Ok(snapshot(vec![master])));
-    assert!(rendered(&screen).contains("replica unreachable"));
+    assert!(rendered(&screen).contains("replica down"));
 }

@@ -46,6 +46,12 @@ impl Safeguard {
         self.state == IN_FORCE || self.is_pausing()
     }
 
+    /// Whether it is not in force, for a reason that no other part of `why` reports. `RedisSafeguardNotInForce` has the same list.
+    pub(crate) fn needs_repair(&self) -> bool {
+        !self.is_in_force()
+            && !["not-enabled", "downtime", "manual", NO_MASTER, "no-replica"].contains(&self.state)
+    }
+
     /// Whether this sentinel is pausing the master's writes.
     #[must_use]
     pub fn is_pausing(&self) -> bool {
