@@ -38,8 +38,8 @@ pub(crate) const HTTP_CONNECTION: Duration = Duration::from_secs(60);
 /// How long a command to a server waits for a silent majority to confirm it. The command is then decided again.
 pub(crate) const MAJORITY_CHECK: Duration = Duration::from_millis(500);
 
-/// Until queries show an applied write. The write is then answered anyway.
-pub(crate) const WRITE_VISIBLE: Duration = Duration::from_millis(400);
+/// Until queries show an applied write, which takes seconds after hundreds of them on a busy machine. The write is then answered anyway.
+pub(crate) const WRITE_VISIBLE: Duration = Duration::from_secs(5);
 
 /// The reply to `SENTINEL RESET`. Silent servers are still waited for afterwards.
 pub(crate) const RESET_REPLY: Duration = Duration::from_secs(1);

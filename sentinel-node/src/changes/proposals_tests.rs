@@ -167,7 +167,7 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
     // Failover is not enabled for this master yet.
     assert!(matches!(
         handle.change(by(), failover(name())).await,
-        Err(ControlError::NoMajority(_))
+        Err(ControlError::Disabled(_))
     ));
     enable_failover(&handle).await;
     assert_eq!(handle.change(by(), failover(name())).await, Ok(()));
