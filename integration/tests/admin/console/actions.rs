@@ -14,8 +14,8 @@ fn button(action: &str, port: u16) -> String {
 fn choose_successor(page: &mut Console, master: u16, next: u16) -> Result<()> {
     page.activate("[data-do=switchover]")?;
     page.choose(&address(next))?;
-    let effect = format!("{} would take the place of {}", address(next), address(master));
-    page.expect("dialog .effect", &effect)
+    page.expect("[data-do=confirm]", &format!("Make {} the master", address(next)))?;
+    page.expect("dialog .effect", &address(master))
 }
 
 fn drain(page: &mut Console, port: u16) -> Result<()> {
