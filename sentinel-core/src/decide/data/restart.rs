@@ -299,8 +299,27 @@ fn beats_loaded_data(view: &GroupView<'_>, position: &Position) -> bool {
     let recorded = view.record(master).and_then(|record| record.position.as_ref());
     let last_seen = end.map(|end| &end.position).or(recorded);
     // The last bytes that a sentinel saw may have been on their way when the power failed. The file lacks more.
-    !has_whole_aof(view, position)
-        && last_seen.is_some_and(|last_seen| is_within_lag_limit(view, position, last_seen))
+    let is_current = |last_seen: &Position| match view.snapshot(master).is_some_and(|own| own.has_aof) {
+        true => is_within_lag_limit(view, position, &furthest_seen(view, last_seen)),
+        // A snapshot can be far older than any replica.
+        false => is_within_lag_limit(view, position, last_seen),
+    };
+    !has_whole_aof(view, position) && last_seen.is_some_and(is_current)
+}
+
+/// A replica, even one that has stopped since, may have reported more of the master's history than the master did.
+fn furthest_seen(view: &GroupView<'_>, of_master: &Position) -> Position {
+    let snapshots = view.replicas().filter_map(|replica| view.last_snapshot(replica));
+    let positions = snapshots.flat_map(|last| {
+        let ended = last.memory.replica_end.as_ref().map(|end| end.position.clone());
+        [last.position(), last.former.clone(), ended]
+    });
+    let later = positions
+        .flatten()
+        .filter(|at| at.id == of_master.id && at.offset > of_master.offset);
+    later
+        .max_by_key(|at| at.offset)
+        .unwrap_or_else(|| of_master.clone())
 }
 
 fn is_within_lag_limit(view: &GroupView<'_>, position: &Position, of: &Position) -> bool {

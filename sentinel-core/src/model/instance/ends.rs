@@ -55,7 +55,9 @@ impl MasterEnd {
     /// Takes the first report of its successor, to which clients may already have written.
     pub(super) fn measure_loaded_aof(&mut self, info: &InstanceReport) {
         let written_since = info.received_bytes.saturating_mul(self.aof_growth);
-        self.loaded_aof_bytes = info.aof_bytes.saturating_sub(written_since);
+        // The base is the whole loaded file on Redis 6.2, and its first part since 7.0.
+        let base_bytes = info.aof_base_size.unwrap_or(0);
+        self.loaded_aof_bytes = info.aof_bytes.saturating_sub(written_since).max(base_bytes);
     }
 
     /// Whether its AOF is longer than the stream up to `position` explains. It then took writes while it was cut off.

@@ -197,6 +197,28 @@ fn an_aof_with_writes_from_a_partition_beats_a_replica_that_seems_current() {
 }
 
 #[test]
+fn redis_6_reports_the_size_that_it_loaded_however_much_clients_have_sent() {
+    let mut world = World::with_aof();
+    world.see(MASTER, &[AOF, "aof_current_size:1000"]);
+    let loaded = "aof_base_size:5000 aof_current_size:5000 total_net_input_bytes:9000";
+    assert_eq!(world.judge(&[AOF, loaded], &[]), Some(Verdict::Keep));
+}
+
+#[test]
+fn the_last_offset_seen_includes_that_of_a_replica_which_has_stopped() {
+    let promoted = "master_replid:p master_replid2:a second_repl_offset:20001 master_repl_offset:20000";
+    for last in [&[CUT_OFF, "master_repl_offset:20000"][..], &[promoted]] {
+        let mut world = World::with_aof();
+        world
+            .see(TWO, &[last, &[AOF]].concat())
+            .kill(TWO)
+            .see(MASTER, &[RESTARTED, NO_HISTORY, AOF])
+            .see(ONE, &[CUT_OFF, AOF]);
+        assert_ne!(verdict(&world.view()), Some(Verdict::Stale), "{last:?}");
+    }
+}
+
+#[test]
 fn what_scripts_write_after_a_restart_does_not_count_as_loaded() {
     let mut world = World::with_aof();
     world.see(MASTER, &[AOF, "aof_current_size:1000 total_net_input_bytes:100"]);
