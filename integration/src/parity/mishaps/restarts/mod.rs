@@ -22,8 +22,8 @@ use crate::harness::wait::wait_for_every;
 use crate::harness::writer::{Write, Written};
 use crate::harness::{redis, sample};
 use crate::parity::MAX_EXTRA_OUTAGE;
+use plan::Persistence;
 pub use plan::Plan;
-use plan::{Event, Exit, Persistence};
 pub use set_aside::Outcomes;
 pub use verdict::RunResult;
 pub use verdict::{Comparison, Limit, compare};
@@ -52,9 +52,10 @@ fn profile(plan: &Plan) -> Result<Profile> {
         redis::program()?
     };
     let debug = redis::debug_line(&program)?;
-    let has_power_cut = (plan.events.iter())
-        .any(|(_, event)| matches!(event, Event::Outage(outage) if outage.exit == Exit::PowerCut));
-    let libraries = [(has_power_cut, "synced_sizes"), (plan.steps_clocks, "clock_step")];
+    let libraries = [
+        (plan.has_power_cut(), "synced_sizes"),
+        (plan.steps_clocks, "clock_step"),
+    ];
     Ok(Profile {
         priorities: plan.priorities[..=plan.replicas.len()].into(),
         server_program: Some(program),

@@ -282,6 +282,11 @@ impl Dice {
 }
 
 impl Plan {
+    pub(super) fn has_power_cut(&self) -> bool {
+        let mut events = self.events.iter();
+        events.any(|(_, event)| matches!(event, Event::Outage(outage) if outage.exit == Exit::PowerCut))
+    }
+
     /// Generates the plan for `seed`.
     #[must_use]
     pub fn draw(seed: u64) -> Self {

@@ -200,6 +200,12 @@ fn schedule(plan: &Plan, down_after_ms: i64) -> BTreeMap<i64, Vec<Action>> {
 }
 
 impl History {
+    /// Whether a server had started too shortly before this time for the sentinels to have reacted.
+    pub(super) fn follows_a_start(&self, at: i64) -> bool {
+        let mut starts = self.starts.iter();
+        starts.any(|start| u64::try_from(at - start).is_ok_and(|ms| ms <= crate::parity::RULE_REACTION_MS))
+    }
+
     pub(super) fn ms(&self, at: Instant) -> i64 {
         let ms = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
         ms(at.saturating_duration_since(self.first_event))

@@ -13,7 +13,7 @@ use super::plan::{Persistence, Plan, Replica};
 use super::run;
 use super::timeline::History;
 use crate::harness::sentinel::Program;
-use crate::parity::{IN_FLIGHT, RULE_REACTION_MS};
+use crate::parity::IN_FLIGHT;
 
 /// These are races, so a difference counts if it shows in this many of [`REPEATS`] runs.
 const DIFFERENCES: usize = 2;
@@ -195,8 +195,7 @@ impl Limit {
         let precedes_exit = exits
             .iter()
             .any(|(exit, _)| (-SAME_TIME_MS..=EARLY_LOSS_MS).contains(&(exit - at)));
-        let follows_start =
-            (starts.iter()).any(|start| u64::try_from(at - start).is_ok_and(|ms| ms <= RULE_REACTION_MS));
+        let follows_start = ours.history.follows_a_start(at);
         let has_no_aof = matches!(plan.persistence, Persistence::None | Persistence::Snapshots);
         // One request crashed two of three servers, and then something else ended the third.
         let has_lost_last_copy = plan.replicas.len() == 2
@@ -273,9 +272,13 @@ fn has_fallen_back(plan: &Plan, run: &RunResult) -> bool {
 fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
     let has_offsets =
         !plan.has_redis_6 && matches!(plan.persistence, Persistence::None | Persistence::Snapshots);
-    let limit_of = |write: &LostWrite| match write.is_on_a_fork {
-        true if !plan.has_boot_role && ours.has_copied_a_restarted_master => Some(Limit::ImmediateSync),
-        _ => (!has_offsets && ours.was_incomparable(write)).then_some(Limit::NoOffsets),
+    let was_copied = !plan.has_boot_role && ours.has_copied_a_restarted_master;
+    // A power cut closes no port, so the replicas cannot be parked, and the restarted master's first write is no decision.
+    let is_undecided =
+        |write: &LostWrite| plan.has_power_cut() && ours.history.follows_a_start(write.decided);
+    let limit_of = |write: &LostWrite| match was_copied && (write.is_on_a_fork || is_undecided(write)) {
+        true => Some(Limit::ImmediateSync),
+        false => (!has_offsets && ours.was_incomparable(write)).then_some(Limit::NoOffsets),
     };
     let confirmed: Vec<Option<Limit>> = ours.wrongly_lost.iter().map(limit_of).collect();
     if let count @ 1.. = confirmed.iter().filter(|limit| limit.is_none()).count() {
