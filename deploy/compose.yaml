@@ -2,7 +2,7 @@
 name: sentinel
 
 x-image: &image
-  image: ${SENTINEL_IMAGE:-sentinel-node:0.6.0}
+  image: ${SENTINEL_IMAGE:-sentinel-node:0.7.0}
   # It is in no public registry. Build or pull it first.
   pull_policy: never
 

@@ -50,7 +50,7 @@ spec:
             - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: sentinel } } }
       containers:
         - name: sentinel
-          image: sentinel-node:0.6.0
+          image: sentinel-node:0.7.0
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           command:
             - sh
@@ -110,7 +110,7 @@ spec:
             - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: redis } } }
       initContainers:
         - name: boot-role
-          image: sentinel-node:0.6.0
+          image: sentinel-node:0.7.0
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           command:
             - sh

@@ -1,5 +1,5 @@
 # The image built from the project's Dockerfile.
-image: sentinel-node:0.6.0
+image: sentinel-node:0.7.0
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 # Of the global values, the chart uses these two. The registry replaces that of every image below.

@@ -3,7 +3,7 @@
 export HOME=$PWD KUBECONFIG=$PWD/kubeconfig REDIS_PREFIX=$ROOT/target/servers/redis-8
 
 # The images: only their /usr/local/bin.
-install -D "$1" images/sentinel-node:0.6.0/sentinel-node
+install -D "$1" images/sentinel-node:0.7.0/sentinel-node
 install -D "$ROOT/target/releases/ffc65577" images/sentinel-node:previous/sentinel-node
 for image in images/sentinel-node:*; do ln -s sentinel-node "$image/sentinelctl"; done
 mkdir images/redis:8.8.0

@@ -1,4 +1,8 @@
 //! Runs Celery, RQ and BullMQ workers through failovers. Two plain clients run alongside, to count errors that frameworks hide.
+//!
+//! A worker that exits is restarted after the failover, and catches up before the next. A busy worker exits by chance under
+//! either sentinel, so a busy row fails only if ours adds exits in more than half of the failovers. On a saturated machine, a
+//! busy worker may never catch up, and its row is then an error.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,9 @@
 //! Implements `make parity`, which runs the same operations on real servers under `sentinel-node` and under Redis Sentinel, and
 //! compares the outcomes. Some differences are intended: see the numbered data rules in `docs/DATA.md`.
+//!
+//! A planned failover that loses nothing may stop writes for 4.5 seconds more; its verdict is then "write pause". A master that
+//! restarts during an early failover can lose the writes of its first 0.8 seconds, which is a stated limit in
+//! `docs/COMPARISON.md`. The verdict is then "early failover".
 
 pub mod jobs;
 pub mod mishaps;

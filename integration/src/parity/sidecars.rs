@@ -2,6 +2,10 @@
 //!
 //! Both give each sentinel a fixed `myid` and write its file anew for every pod. The models add a `replica-priority` per pod,
 //! so that both kinds of sentinel promote the same server.
+//!
+//! Where the master dies with the majority, and in the random sequences, the verdict "same end" allows an outage that is 30
+//! seconds longer, but no more masters, operators or steps that lose writes. A row that cites a data rule must lose only what is
+//! written in 0.8 seconds.
 
 use std::time::Duration;
 

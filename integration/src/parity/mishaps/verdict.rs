@@ -1,5 +1,13 @@
 //! Runs a mishap plan under `sentinel-node` and Redis Sentinel, and compares the outages, lost writes, options and clients. Also
 //! checks that `why` predicted the outcome.
+//!
+//! Two small clients, which behave like Lettuce and rueidis, start at a drawn sentinel. A seed also fails if, in three runs in a
+//! row, ours strands one of them and Redis Sentinel does not, is 30 seconds later, or loses more than 3 writes more. A client
+//! that ends at another deployment's server falls under a stated limit in `docs/COMPARISON.md`. A starved sentinel's forecast
+//! must also be wrong three times. If `SIMULATE-FAILURE` ends a majority, the order of the elections decided the run: a worse
+//! result must then also repeat, and `why` is not judged. `why` does not foresee an automatic recovery. If it reported an
+//! obstacle, and a recovery led to a failover, it is judged in another run with a longer quiet period. On a saturated machine,
+//! the turns of starved sentinels drift apart, and a seed can meet a stated limit in `docs/COMPARISON.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

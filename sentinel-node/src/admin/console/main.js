@@ -9,7 +9,7 @@ import { events } from "./events.js";
 import { UNKNOWN, masters, matching, overview, ranked } from "./masters.js";
 import { members } from "./members.js";
 import * as orders from "./orders.js";
-import { age, isFresh, poll, refresh, start } from "./poll.js";
+import { age, isFresh, poll, readOpenMaster, refresh, start } from "./poll.js";
 import { clock, duration, moment } from "./words.js";
 
 /** Drawing thousands of masters would freeze the page. */
@@ -42,7 +42,7 @@ function take(seen) {
   if (moved && !isBusy) dialog.say(more.length ? `${more.length + 1} masters have been replaced` : `${moved.name}: ${moved.address} is the master now`);
   if (isFirst && open === null && drawn.all.length > 0) {
     open = drawn.all[0].master.name;
-    refresh();
+    readOpenMaster();
   }
 }
 
@@ -125,7 +125,7 @@ function toggle(name) {
   open = open === name ? null : name;
   history.replaceState(null, "", open ? `#/${encodeURIComponent(open)}` : location.pathname);
   show();
-  refresh();
+  readOpenMaster();
 }
 
 /** An action on the open master, as it is drawn. */
@@ -169,7 +169,7 @@ window.addEventListener("hashchange", () => {
   if (linked() === null) return;
   [open, isLinkNew, byId("filter").value] = [linked(), true, ""];
   show();
-  refresh();
+  readOpenMaster();
 });
 
 setInterval(showAge, 1000);

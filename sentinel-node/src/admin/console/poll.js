@@ -45,7 +45,22 @@ async function round() {
     get(path(["audit"], { limit: SHOWN_CHANGES })), get(path(["events"], { limit: SHOWN_EVENTS })),
     name && !isUnknown ? details(name) : null,
   ]);
-  return { at, status, why, members, audit, events, detail };
+  // Reading thousands of masters and drawing them must not be one long task.
+  await new Promise((resolve) => setTimeout(resolve));
+  return { at, status, why, members, audit, events, detail: name === wanted() ? detail : poll.seen?.detail ?? null };
+}
+
+/** Adds the details of a master that has just been opened, without waiting for a whole round. */
+export async function readOpenMaster() {
+  const name = wanted();
+  if (!poll.seen?.status.masters.some((master) => master.name === name)) return;
+  try {
+    const detail = await details(name);
+    if (poll.seen && name === wanted()) poll.seen.detail = detail;
+  } catch (error) {
+    poll.error = error;
+  }
+  changed();
 }
 
 /** Starts a round now, or after the one that is under way. */

@@ -2,6 +2,15 @@
 //!
 //! The two runs make different writes, so writes are matched by their time. One that we acknowledged while Redis Sentinel had no
 //! master is not a write that it keeps.
+//!
+//! If a full sync of the first master finished only under Redis Sentinel, or both runs return to the snapshot of a sync that
+//! began later there, before either side had acted, the pair is repeated. A seed also fails if no pair could be compared.
+//!
+//! A lost confirmed write is counted under a limit in these cases:
+//!
+//! - All servers that had it had restarted without an offset.
+//! - They had copied a restarted master, and so lacked older confirmed writes that the last master has.
+//! - They copied a master within 0.8 seconds of its start after a power cut, before any sentinel could decide.
 
 use std::collections::BTreeSet;
 use std::fmt;
