@@ -354,9 +354,10 @@ impl Engine {
         self.core
             .unreachable
             .note(observations.instances.get(&facts.address), &facts);
+        let is_first_write = observations.timeline.shows_first_write(&facts, now);
         match observations.take_facts(facts)
             || observations.is_probed_fast()
-            || observations.timeline.awaits_write(now)
+            || is_first_write
             || !self.reconciler.is_idle(&name)
         {
             true => Touched::One(name),
@@ -375,11 +376,9 @@ impl Engine {
     ) -> Option<MasterName> {
         let observations = self.core.groups.get_mut(&name)?;
         let facts = observations.instances.get_mut(address)?;
-        let has_grown = facts.progress().offset() < progress.offset();
         facts.apply_progress(progress);
-        let may_be_first_write = has_grown && observations.timeline.awaits_write(now);
-        (may_be_first_write || observations.is_probed_fast() || !self.reconciler.is_idle(&name))
-            .then_some(name)
+        let is_first_write = observations.timeline.shows_first_write(facts, now);
+        (is_first_write || observations.is_probed_fast() || !self.reconciler.is_idle(&name)).then_some(name)
     }
 
     fn take_state(&mut self, state: Arc<State>, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> Touched {

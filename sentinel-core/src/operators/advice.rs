@@ -2,6 +2,7 @@
 
 use sentinel_proto::types::{HostPort, MasterName};
 
+use super::server_notes::ServerNote;
 use super::why::{Explanation, Obstacle, Stage};
 use crate::commit::RefusalReason;
 use crate::commit::disabled::DisabledReason;
@@ -231,6 +232,9 @@ impl Explanation {
     pub fn summary(&self) -> String {
         let Self { master, address, .. } = self;
         let state = match self.stage {
+            Stage::Healthy if self.server_notes.iter().any(ServerNote::is_isolated) => {
+                format!("{master} ({address}) is cut off, and takes no writes.")
+            }
             Stage::Healthy => format!("{master} ({address}) is healthy."),
             Stage::Parked => format!("{master} ({address}) is parked: it is read-only."),
             Stage::Suspect if self.agreeing == 0 => format!("{master} ({address}) does not answer."),

@@ -115,6 +115,11 @@ impl ProbeLevels {
         }
     }
 
+    /// Whether any failover waits for its turn.
+    pub(crate) fn has_queue(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
     /// The first queued group, if a slot is free. Evaluating that group removes it from the queue.
     pub(crate) fn next(&self) -> Option<MasterName> {
         let first = self.queue.first().filter(|_| self.turns.len() < MAX_FAILOVERS);

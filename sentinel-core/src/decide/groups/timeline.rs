@@ -19,17 +19,35 @@ pub(crate) struct Timeline {
     switched: Option<MonoTime>,
     /// This node has seen the old master in another role than that of a replica, so it can date the change.
     awaits_demotion: bool,
+    /// The entries of the steps that it has seen, until they are proposed.
+    unrecorded: Vec<Command>,
 }
 
 impl Timeline {
-    /// Whether the first write to a new master is still expected.
-    pub(crate) fn awaits_write(&self, now: MonoTime) -> bool {
-        self.switched
-            .is_some_and(|at| now.ms_since(at) / 1_000 < FIRST_WRITE_WITHIN_S)
+    /// Whether these facts show the first write to a new master, which is still expected.
+    pub(crate) fn shows_first_write(&self, server: &InstanceFacts, now: MonoTime) -> bool {
+        let is_recent = |at| now.ms_since(at) / 1_000 < FIRST_WRITE_WITHIN_S;
+        self.switched.is_some_and(is_recent) && has_writes(server)
+    }
+
+    /// The entries to propose. They wait while `is_busy`, because each would delay the failovers that are queued.
+    pub(crate) fn entries(
+        &mut self,
+        group: &Group,
+        instances: &Instances,
+        at: (MonoTime, WallTime),
+        is_busy: bool,
+    ) -> Vec<Command> {
+        let step = self.step(group, instances, at);
+        self.unrecorded.extend(step);
+        match is_busy {
+            true => Vec::new(),
+            false => std::mem::take(&mut self.unrecorded),
+        }
     }
 
     /// The entry for a step that has just happened.
-    pub(crate) fn step(
+    fn step(
         &mut self,
         group: &Group,
         instances: &Instances,
@@ -47,10 +65,11 @@ impl Timeline {
             *self = Self {
                 failover_epoch: plan.failover_epoch,
                 switched: (open.is_some() || is_recent).then_some(now),
-                awaits_demotion: false,
+                ..Self::default()
             };
         }
-        let step = if self.awaits_write(now) && instances.get(&group.address).is_some_and(has_writes) {
+        let master = instances.get(&group.address);
+        let step = if master.is_some_and(|master| self.shows_first_write(master, now)) {
             self.switched = None;
             Step::FirstWrite
         } else {

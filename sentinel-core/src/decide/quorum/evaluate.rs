@@ -134,10 +134,13 @@ impl GroupsCore {
     }
 
     fn record_step(&mut self, group: &Group, at: (MonoTime, WallTime), effects: &mut Vec<GroupsEffect>) {
-        let observations = self.groups.get_mut(&group.name);
-        let step = observations.and_then(|seen| seen.timeline.step(group, &seen.instances, at));
-        let step = step.filter(|_| self.state.supports(LATER_STEPS_SINCE) && self.is_recorder(&group.name));
-        effects.extend(step.map(GroupsEffect::ProposeUntracked));
+        let Some(seen) = self.groups.get_mut(&group.name) else {
+            return;
+        };
+        let entries = (seen.timeline).entries(group, &seen.instances, at, self.probe_levels.has_queue());
+        if !entries.is_empty() && self.state.supports(LATER_STEPS_SINCE) && self.is_recorder(&group.name) {
+            effects.extend(entries.into_iter().map(GroupsEffect::ProposeUntracked));
+        }
     }
 
     /// Whether this node records what the group's servers report, and repairs them between failovers.
