@@ -18,7 +18,8 @@ fn ended(log: &str) -> Vec<&str> {
 }
 
 /// Whether a server's log shows that a restarted process, which no sentinel had promoted, began to send a full copy at once.
-pub(super) fn was_copied_at_once(log: &str) -> bool {
+/// Its clock was `behind_ms` late until it had started.
+pub(super) fn was_copied_at_once(log: &str, behind_ms: u64) -> bool {
     // A line begins like "7:M 03 Jan 2027 09:55:27.123".
     let ms_of_day = |line: &str| {
         let mut parts = line.split(' ').nth(4)?.split([':', '.']).map(str::parse::<u64>);
@@ -37,7 +38,7 @@ pub(super) fn was_copied_at_once(log: &str) -> bool {
                 .and_then(ms_of_day)
         };
         let times = time_of("Ready to accept connections").zip(time_of("Starting BGSAVE for SYNC"));
-        times.is_some_and(|(ready, copied)| copied.abs_diff(ready) <= RULE_REACTION_MS)
+        times.is_some_and(|(ready, copied)| copied.abs_diff(ready + behind_ms) <= RULE_REACTION_MS)
     })
 }
 

@@ -33,6 +33,8 @@ const POLL: Duration = Duration::from_millis(200);
 const FORMING: Duration = Duration::from_secs(60);
 /// How long Redis Sentinel gets to find a master after everything has returned.
 const TIMEOUT: Duration = Duration::from_secs(45);
+/// The step of `clock_step.c`.
+const CLOCK_STEP_MS: u64 = 10_000;
 
 fn profile(plan: &Plan) -> Result<Profile> {
     let persistence = match plan.persistence {
@@ -118,6 +120,7 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
         .iter()
         .map(|server| server.log())
         .collect();
+    let behind_ms = if plan.steps_clocks { CLOCK_STEP_MS } else { 0 };
     Ok(RunResult {
         confirmed: confirmed.written.acknowledged.len(),
         wrongly_lost: wrongly_lost.collect(),
@@ -132,7 +135,7 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
             let failovers = site.admin(*sentinel, &format!("/v1/masters/{GROUP}"));
             failovers.is_ok_and(|failovers| failovers.to_string().contains("not-awaited"))
         }),
-        has_copied_a_restarted_master: logs.iter().any(|log| logs::was_copied_at_once(log)),
+        has_copied_a_restarted_master: logs.iter().any(|log| logs::was_copied_at_once(log, behind_ms)),
         has_lost_a_lone_successor: logs.iter().any(|log| logs::has_died_uncopied(log)),
         first_syncs: logs::syncs_as_first_master(&logs[0]),
         history,

@@ -22,7 +22,7 @@ use super::plan::{Persistence, Plan, Replica};
 use super::run;
 use super::timeline::History;
 use crate::harness::sentinel::Program;
-use crate::parity::IN_FLIGHT;
+use crate::parity::{IN_FLIGHT, RULE_REACTION_MS};
 
 /// These are races, so a difference counts if it shows in this many of [`REPEATS`] runs.
 const DIFFERENCES: usize = 2;
@@ -102,10 +102,14 @@ impl RunResult {
 
     /// Whether the master and every server that had this write had restarted since, so that none had an offset.
     fn was_incomparable(&self, write: &LostWrite) -> bool {
+        // A restarted master takes writes before the sentinels have judged it.
+        let judged = match self.history.follows_a_start(write.decided) {
+            true => write.decided.saturating_add_unsigned(RULE_REACTION_MS),
+            false => write.decided,
+        };
         let has_restarted = |server: &usize| {
             let mut exits = self.history.exits.iter();
-            exits
-                .any(|(at, exited)| exited == server && (write.at - SAME_TIME_MS..write.decided).contains(at))
+            exits.any(|(at, exited)| exited == server && (write.at - SAME_TIME_MS..judged).contains(at))
         };
         write.holders.iter().chain([&self.master]).all(has_restarted)
     }
