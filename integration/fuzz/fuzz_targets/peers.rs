@@ -56,7 +56,7 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
                 refused_count: 2,
                 silent_ms: Some(900),
                 promotable_replicas: 2,
-                delays_promotion: false,
+                flags: Default::default(),
             }]),
         ),
         // Encoded Raft messages (version, cluster ID, sender, body): a pre-vote, a forwarded read, and its reply.

@@ -229,7 +229,7 @@ fn opinion(target: &Target) -> Result<Opinion> {
         refused_count: 100,
         silent_ms: Some(60_000),
         promotable_replicas: 2,
-        delays_promotion: false,
+        flags: Default::default(),
     })
 }
 

@@ -251,9 +251,9 @@ mod needs_root {
             .try_for_each(crashes_in_a_partition)
     }
 
-    /// The Raft leader gets only a reset, as after a power cut.
+    /// The others, with the Raft leader, get only a reset, as after a power cut.
     #[test]
-    fn a_master_stays_although_one_sentinel_missed_its_clean_end() -> Result<()> {
+    fn a_master_stays_if_only_one_sentinel_saw_its_clean_end() -> Result<()> {
         let firewall = Firewall::enter()?;
         let setup = Setup {
             persistence: integration::parity::Persistence::Aof,
@@ -264,17 +264,21 @@ mod needs_root {
             d.sentinel_command(0, "SET", &options)?;
             d.await_stable();
             let master = d.master()?;
-            let leader = d.raft_leader();
-            let (from, to) = (d.network.ip(master), d.network.sentinel_ip(leader));
-            firewall.set(&[format!(
-                "ip saddr {from} ip daddr {to} tcp flags & fin == fin drop"
-            )])?;
-            // A process that ends with a probe unread resets that connection, so the others would miss its clean end too.
-            let others = || ALL.into_iter().filter(|node| *node != leader);
-            others().try_for_each(|node| d.deployment.nodes[node].process()?.freeze())?;
+            let witness = (d.raft_leader() + 1) % ALL.len();
+            let from = d.network.ip(master);
+            let others = ALL.into_iter().filter(|node| *node != witness);
+            let drop_close = |node| {
+                format!(
+                    "ip saddr {from} ip daddr {} tcp flags & fin == fin drop",
+                    d.network.sentinel_ip(node)
+                )
+            };
+            firewall.set(&Vec::from_iter(others.map(drop_close)))?;
+            // A process that ends with a probe unread resets that connection, so the witness would miss its clean end too.
+            d.deployment.nodes[witness].process()?.freeze()?;
             d.exec(master, &["PING"])?;
             d.process(master)?.kill9()?;
-            others().try_for_each(|node| d.deployment.nodes[node].process()?.thaw())?;
+            d.deployment.nodes[witness].process()?.thaw()?;
             d.kill(master)?;
             d.start_server(master)?;
             d.wait("every sentinel has seen the restart", || {

@@ -22,7 +22,7 @@ fn opinion() -> Opinion {
         refused_count: 0,
         silent_ms: Some(1_000),
         promotable_replicas: 2,
-        delays_promotion: false,
+        flags: Default::default(),
     }
 }
 

@@ -90,7 +90,7 @@ fn a_leader_that_reaches_the_master_defers_to_the_sentinels_that_lost_it() {
             refused_count: 0,
             silent_ms: None,
             promotable_replicas: 2,
-            delays_promotion: false,
+            flags: Default::default(),
         };
         world.step(GroupsInput::Opinions(OTHER, vec![opinion]));
         let world = opened_by(world, OTHER, EvidenceClass::Silent);
@@ -287,5 +287,35 @@ fn a_successor_promotes_no_replica_over_a_restarted_master() {
         world.input(GroupsInput::Peers(BTreeSet::from([NodeId(3)])));
         world.run(3_000);
         assert_master(&world, if is_back && !is_promoted { 6379 } else { 6380 });
+    }
+}
+
+/// The log is slow, so the plan stays open until the master's next process could be copied.
+#[test]
+fn replicas_of_a_dead_master_are_parked_during_a_requested_failover() {
+    let mut world = with_crashed_master();
+    let lineage = &mut Arc::make_mut(world.state.groups.get_mut(&name()).unwrap()).lineage;
+    for port in [6380, 6381] {
+        let record = Record {
+            run_id: format!("process-{port}").as_str().into(),
+            was_master: false,
+            ..lineage.servers[&at(6379)].clone()
+        };
+        Arc::make_mut(lineage).servers.insert(at(port), record);
+    }
+    (world.servers.values_mut()).for_each(|server| server.replid = Some("first"));
+    (world.shows_ids, world.commits) = (true, false);
+    world.probe();
+    world.open(ME, true, None);
+    let instances = &world.core.core.groups[&name()].instances;
+    let mut master = InstanceFacts::clone(instances.get(&at(6379)).unwrap());
+    master.class = EvidenceClass::Refused;
+    world.input(GroupsInput::Instance(name(), Arc::new(master)));
+    world.now = world.now.plus(50);
+    world.input(GroupsInput::Timer);
+    assert!(world.group().plan.is_some(), "{}", world.transcript);
+    for port in [6380, 6381] {
+        let follows = &world.servers[&at(port)].follows;
+        assert_eq!(*follows, Some(at(port)), "{}", world.transcript);
     }
 }

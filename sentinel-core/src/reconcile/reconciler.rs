@@ -304,6 +304,11 @@ fn lead(cx: &mut Context<'_>, plan: &Plan, procedure: &mut Option<Box<Procedure>
         Some(outcome) if !is_switched => cx.close(plan, outcome),
         _ => procedure.step(cx, plan, Input::Evaluate),
     }
+    // An automatic promotion must not wait for these commands while the master is gone.
+    let is_at_risk = plan.cause.is_requested() || cx.view().has_restarted(&plan.old_address);
+    if is_at_risk && !is_switched && !has_crashed && cx.group.ledger.is_none() {
+        repair::master::detach_replicas(cx);
+    }
 }
 
 fn route(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>, reply: &Reply<'_>) {

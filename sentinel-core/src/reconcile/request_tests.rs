@@ -54,7 +54,7 @@ fn core(state: State, raft_leader: Option<u64>, heard: &[(u64, u32)]) -> Engine 
         refused_count: 0,
         silent_ms: None,
         promotable_replicas,
-        delays_promotion: false,
+        flags: Default::default(),
     };
     let raft = GroupsInput::Raft {
         raft_leader: raft_leader.map(NodeId),

@@ -153,7 +153,7 @@ fn with_history(server: &Server) {
         refused_count: 0,
         silent_ms: None,
         promotable_replicas: 2,
-        delays_promotion: false,
+        flags: Default::default(),
     };
     let now = server.context.clock.mono();
     let observations = GroupView {

@@ -85,9 +85,34 @@ pub struct Opinion {
     pub silent_ms: Option<u64>,
     /// How many replicas the sender can reach and could promote. This shows whether it could lead a failover.
     pub promotable_replicas: u32,
+    /// What else bears on a failover.
+    pub flags: OpinionFlags,
+}
+
+/// One byte on the wire, which release 0.6.0 reads as `delays_promotion`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "u8", into = "u8")]
+pub struct OpinionFlags {
     /// The sender would delay a promotion: replicas still receive from the master (`replica-witness`), or an unreachable server
     /// may have more data (`data-grace`).
     pub delays_promotion: bool,
+    /// The recorded master had an AOF, and closed the sender's connection while it was still answering. Since log version 14.
+    pub saw_clean_end: bool,
+}
+
+impl From<u8> for OpinionFlags {
+    fn from(byte: u8) -> Self {
+        Self {
+            delays_promotion: byte & 1 != 0,
+            saw_clean_end: byte & 2 != 0,
+        }
+    }
+}
+
+impl From<OpinionFlags> for u8 {
+    fn from(flags: OpinionFlags) -> Self {
+        Self::from(flags.delays_promotion) | Self::from(flags.saw_clean_end) << 1
+    }
 }
 
 impl Opinion {

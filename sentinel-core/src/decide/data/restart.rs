@@ -247,7 +247,7 @@ fn had_no_time_to_link(view: &GroupView<'_>, server: &HostPort) -> bool {
 }
 
 /// Whether too many sentinels keep a master with an AOF for a failover to begin, although they have had time to compare it with
-/// this replica. They saw its connection close. A process that ends with a probe unread resets that connection instead.
+/// this replica. They may have measured its file at other times.
 fn is_outvoted(view: &GroupView<'_>, replica: &HostPort) -> bool {
     let master = view.snapshot(&view.group.address).filter(|master| master.has_aof);
     let (Some(master), Some(facts), Some(opinions)) = (master, view.instances.get(replica), view.opinions)
@@ -283,13 +283,35 @@ fn was_awaited(view: &GroupView<'_>, server: &HostPort) -> bool {
             .all(|other| survivor_position(view, other).is_none() && ended(other) <= ended(server))
 }
 
+/// Whether this sentinel saw the recorded master, which had an AOF, close its connection while it was still answering.
+pub(crate) fn saw_clean_end(view: &GroupView<'_>) -> bool {
+    let master = &view.group.address;
+    match view.has_restarted(master) {
+        true => view.end(master).is_some_and(|end| end.left_whole_aof),
+        false => (view.last_snapshot(master)).is_some_and(|last| last.has_aof && last.memory.has_closed),
+    }
+}
+
+/// Whether any sentinel saw that. A process that ends with a probe unread resets that connection, as a rebooted host does.
+fn had_clean_end(view: &GroupView<'_>) -> bool {
+    let mut opinions = view.opinions.into_iter().flat_map(|opinions| opinions.values());
+    saw_clean_end(view)
+        || opinions.any(|(opinion, at)| {
+            opinion.flags.saw_clean_end
+                && opinion.config_epoch == view.group.config_epoch
+                && view.now.ms_since(*at) <= OPINION_TTL_MS
+        })
+}
+
 /// The table's second line, for a replica at `position`.
 fn has_whole_aof(view: &GroupView<'_>, position: &Position) -> bool {
     let master = &view.group.address;
-    let end = view.end(master);
     view.snapshot(master).is_some_and(|snapshot| snapshot.has_aof)
         && (view.settings.is_some_and(|settings| settings.syncs_every_write)
-            || end.is_some_and(|end| end.left_whole_aof || end.has_longer_aof_than(position)))
+            || had_clean_end(view)
+            || view
+                .end(master)
+                .is_some_and(|end| end.has_longer_aof_than(position)))
 }
 
 /// The table's second and third lines, for a replica at `position` that outlived the master.

@@ -43,6 +43,6 @@ pub(crate) fn hashed(opinion: &Opinion) -> impl PartialEq + std::hash::Hash + '_
 
 /// The content of an opinion, without its ages.
 pub(crate) fn without_ages(o: &Opinion) -> impl PartialEq + std::hash::Hash + '_ {
-    let candidates = (o.promotable_replicas, o.delays_promotion);
+    let candidates = (o.promotable_replicas, u8::from(o.flags));
     (o.down, o.class, o.config_epoch, candidates, &o.address)
 }

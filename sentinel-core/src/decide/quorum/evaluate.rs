@@ -77,7 +77,7 @@ impl GroupsCore {
         }
         let opinion = observations
             .is_opinion_due(me, now)
-            .then(|| own_opinion(group, observations, (tilt, abstains), now, wall));
+            .then(|| own_opinion(&self.state, group, observations, (tilt, abstains), now, wall));
         if let Some(opinion) = opinion.flatten().filter(|_| monitors) {
             let before = observations.opinions.insert(self.me, (opinion.clone(), now));
             self.refresh

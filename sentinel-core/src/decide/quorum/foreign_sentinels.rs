@@ -26,7 +26,7 @@ pub(super) fn abstains(core: &GroupsCore, group: &Group, now: MonoTime, wall: Wa
 /// Whether this node or another member abstains. The other's missing opinion is not enough with a quorum of 1.
 pub(crate) fn is_left_to_them(core: &GroupsCore, group: &Group, now: MonoTime, wall: WallTime) -> bool {
     let is_abstention = |(opinion, _): &(Opinion, MonoTime)| {
-        !opinion.down && opinion.delays_promotion && opinion.config_epoch == group.config_epoch
+        !opinion.down && opinion.flags.delays_promotion && opinion.config_epoch == group.config_epoch
     };
     let observations = core.groups.get(&group.name);
     let other_abstains =

@@ -171,7 +171,7 @@ fn a_candidate_that_only_another_sentinel_sees_is_held_too() {
         world.see_master_down();
         world.hear(2, |o| {
             o.promotable_replicas = 0;
-            o.delays_promotion = true;
+            o.flags.delays_promotion = true;
         });
         world.apply_held();
     }

@@ -508,7 +508,7 @@ fn delayed_by_peer(observations: &GroupObservations, group: &Group, counts: impl
     let mut delaying = observations
         .opinions
         .iter()
-        .filter(|(_, (o, _))| o.delays_promotion && o.config_epoch == group.config_epoch);
+        .filter(|(_, (o, _))| o.flags.delays_promotion && o.config_epoch == group.config_epoch);
     delaying.any(|(node, _)| counts(*node))
 }
 

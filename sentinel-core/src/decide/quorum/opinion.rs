@@ -2,21 +2,25 @@
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
-use sentinel_proto::peer::Opinion;
+use sentinel_proto::peer::{Opinion, OpinionFlags};
 use sentinel_proto::types::WallTime;
 
 use super::open;
-use crate::commit::Group;
-use crate::decide::data::restart::{Verdict, verdict};
+use crate::commit::{Group, State};
+use crate::decide::data::restart::{Verdict, saw_clean_end, verdict};
 use crate::decide::data::witness::is_cut_off;
 use crate::decide::groups::digests::without_ages;
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, Report};
 use crate::time::MonoTime;
 
+/// The log version from which all members can read [`OpinionFlags::saw_clean_end`].
+const CLEAN_END_SINCE: u32 = 14;
+
 /// This node's opinion of the master, which is never "down" in TILT, or while it leaves the failover to Redis Sentinels.
 /// `None` if there are no current facts yet.
 pub(super) fn own_opinion(
+    state: &State,
     group: &Group,
     observations: &GroupObservations,
     (in_tilt, abstains): (bool, bool),
@@ -68,7 +72,10 @@ pub(super) fn own_opinion(
         refused_count: facts.refused_count.max(facts.has_vanished.into()),
         silent_ms: facts.silent_since.map(|since| now.ms_since(since)),
         promotable_replicas: open::promotable(group, observations, &view, now),
-        delays_promotion: abstains || open::delays_promotion(group, observations, &view, now),
+        flags: OpinionFlags {
+            delays_promotion: abstains || open::delays_promotion(group, observations, &view, now),
+            saw_clean_end: state.supports(CLEAN_END_SINCE) && saw_clean_end(&view),
+        },
     })
 }
 

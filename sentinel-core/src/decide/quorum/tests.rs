@@ -100,7 +100,7 @@ impl World {
             refused_count: 0,
             silent_ms: Some(1_000),
             promotable_replicas: 2,
-            delays_promotion: false,
+            flags: Default::default(),
         };
         change(&mut opinion);
         self.input(GroupsInput::Opinions(NodeId(from), vec![opinion]));

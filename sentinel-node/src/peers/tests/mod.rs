@@ -368,7 +368,7 @@ fn opinion(master: &str, down: bool) -> Opinion {
         refused_count: 0,
         silent_ms: None,
         promotable_replicas: 2,
-        delays_promotion: false,
+        flags: Default::default(),
     }
 }
 

@@ -1,7 +1,10 @@
 //! Tests which copy wins: each line of the table in `restart.rs`, the order of candidates, and the replicas that are detached.
 
+use sentinel_proto::NodeId;
+use sentinel_proto::peer::{Opinion, OpinionFlags};
+
 use super::super::early::{CrashDelay, crash_delay};
-use super::super::restart::copies_to_detach;
+use super::super::restart::{copies_to_detach, saw_clean_end};
 use super::*;
 use crate::model::history::{Branch, Position};
 use crate::model::instance::ReportedRole;
@@ -39,6 +42,21 @@ impl World {
         let facts = self.instances.get_mut(&at(port)).unwrap();
         Arc::make_mut(facts.snapshot.as_mut().unwrap()).memory.has_closed = true;
         self
+    }
+
+    fn opinion(&self, down: bool, class_age_ms: u64) -> Opinion {
+        Opinion {
+            master: self.group.name.clone(),
+            address: at(MASTER),
+            config_epoch: self.group.config_epoch,
+            down,
+            class: EvidenceClass::Alive,
+            class_age_ms,
+            refused_count: 0,
+            silent_ms: None,
+            promotable_replicas: 0,
+            flags: OpinionFlags::default(),
+        }
     }
 
     /// The verdict after a restart without an offset, while the replicas report `replicas`.
@@ -282,21 +300,36 @@ fn a_sentinel_that_missed_the_close_of_the_master_gives_way() {
         (false, 3_000, Verdict::Keep),
     ] {
         world.now = back_at.plus(after_ms);
-        let opinion = |down| sentinel_proto::peer::Opinion {
-            master: world.group.name.clone(),
-            address: at(MASTER),
-            config_epoch: world.group.config_epoch,
-            down,
-            class: sentinel_proto::EvidenceClass::Alive,
-            class_age_ms: after_ms,
-            refused_count: 0,
-            silent_ms: None,
-            promotable_replicas: Default::default(),
-            delays_promotion: false,
-        };
         let opinions = [(1, true), (2, others_are_down), (3, false)]
-            .map(|(node, down)| (sentinel_proto::NodeId(node), (opinion(down), world.now)));
+            .map(|(node, down)| (NodeId(node), (world.opinion(down, after_ms), world.now)));
         let opinions = opinions.into_iter().collect();
+        assert_eq!(verdict(&world.view().with_opinions(&opinions)), Some(expected));
+    }
+}
+
+#[test]
+fn one_sentinel_that_saw_the_close_of_the_master_is_enough() {
+    let mut world = World::with_aof();
+    assert!(!saw_clean_end(&world.view()));
+    assert!(saw_clean_end(&world.master_closes().view()));
+    assert!(!saw_clean_end(&world.see(MASTER, &[AOF]).view()), "it lives on");
+    assert_eq!(world.judge(&[AOF], &[]), Some(Verdict::Stale));
+    for (config_epoch, age_ms, expected) in [
+        (0, 0, Verdict::Keep),
+        (1, 0, Verdict::Stale),
+        (0, 3_001, Verdict::Stale),
+    ] {
+        let opinion = Opinion {
+            config_epoch,
+            flags: OpinionFlags {
+                saw_clean_end: true,
+                delays_promotion: false,
+            },
+            ..world.opinion(true, 0)
+        };
+        let opinions = [(NodeId(2), (opinion, MonoTime(world.now.0 - age_ms)))]
+            .into_iter()
+            .collect();
         assert_eq!(verdict(&world.view().with_opinions(&opinions)), Some(expected));
     }
 }
