@@ -1,6 +1,6 @@
 //! Wraps reading the clock and sleeping, which Clippy disallows elsewhere in this crate.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// Monotonic time.
 #[must_use]
@@ -10,6 +10,12 @@ use std::time::{Duration, Instant};
 )]
 pub fn now() -> Instant {
     Instant::now()
+}
+
+/// The monotonic time of a past Unix time in milliseconds.
+#[must_use]
+pub fn from_unix_ms(ms: u64) -> Option<Instant> {
+    now().checked_sub((UNIX_EPOCH + Duration::from_millis(ms)).elapsed().ok()?)
 }
 
 /// Sleeps. Use it only between polls or writes, or for a fault of a fixed duration.

@@ -2,7 +2,8 @@
 //! when the sentinels decided.
 //!
 //! A second client confirms each of its writes, and one thread per server keeps asking which of them it has. The sentinels have
-//! decided against a write once a client gets its next acknowledgement from the history that survives.
+//! decided against a write once a client gets its next acknowledgement from the history that survives. A restarted master can give
+//! one before that, so a server does not count if they chose it, and it ended with the write before the switch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -124,6 +125,13 @@ impl Confirmed {
     pub(super) fn was_seen(&self, number: u64, since: Instant) -> bool {
         let mut samples = self.samples.iter().flatten();
         samples.any(|(at, held)| *at >= since && held.as_ref().is_some_and(|held| held.contains(&number)))
+    }
+
+    /// Whether a server had this write when it last answered before `at`.
+    pub(super) fn had_until(&self, server: usize, write: &Write, at: Instant) -> bool {
+        let before = self.samples[server].iter().filter(|(asked, _)| *asked < at);
+        let last = before.filter_map(|(_, held)| held.as_ref()).next_back();
+        last.is_some_and(|held| held.contains(&write.number))
     }
 
     /// Whether a server lacked, at `decided`, a sampled write that was confirmed before `write` and is not among the `lost`.

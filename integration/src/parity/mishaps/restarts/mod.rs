@@ -2,6 +2,7 @@
 //! data by doing nothing, so this searches for writes that only our faster failover loses. A second verdict needs no comparison: see
 //! `confirmed.rs`.
 
+mod chance;
 mod confirmed;
 mod logs;
 pub mod plan;
@@ -97,13 +98,17 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
     };
     let writes = written.acknowledged.iter();
     let lost_confirmed = lost(&site, &confirmed.written, master);
+    let ended = chance::ended_while_chosen(&site, &history);
     let wrongly_lost = lost_confirmed.iter().filter_map(|write| {
         let decided = writes
             .clone()
             .find(|later| later.at > write.at && fate(&later.number) == Fate::Kept)?
             .at;
         let mut holders = confirmed.holders(write, decided);
-        holders.retain(|server| plan.priorities[*server] > 0);
+        let has_ended = |holder: usize| {
+            (ended.iter()).any(|(server, at)| *server == holder && confirmed.had_until(holder, write, *at))
+        };
+        holders.retain(|server| plan.priorities[*server] > 0 && !has_ended(*server));
         let lacked = |server: &usize| confirmed.lacked_an_earlier(*server, write, decided, &lost_confirmed);
         let is_on_a_fork = holders.iter().all(lacked);
         let (at, decided) = (history.ms(write.at), history.ms(decided));
@@ -114,32 +119,32 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
             is_on_a_fork,
         })
     });
-    let logs: Vec<String> = site
-        .deployment
-        .servers
-        .iter()
-        .map(|server| server.log())
-        .collect();
+    let logs = Vec::from_iter(site.deployment.servers.iter().map(|server| server.log()));
     let behind_ms = if plan.steps_clocks { CLOCK_STEP_MS } else { 0 };
     Ok(RunResult {
         confirmed: confirmed.written.acknowledged.len(),
         wrongly_lost: wrongly_lost.collect(),
         master,
+        unsynced: chance::discarded_by_first_cut(plan, &history, &confirmed, &written.acknowledged),
         pauses: site.pauses(),
         set_aside: set_aside::outcomes(&site, &confirmed, &written.acknowledged, fate)?,
         writes: writes
             .map(|write| (history.ms(write.at), fate(&write.number)))
             .collect(),
         trouble: recovery.err().map(|error| describe(&site, &error)),
-        has_outwaited_a_server: site.roster.sentinels.iter().any(|sentinel| {
-            let failovers = site.admin(*sentinel, &format!("/v1/masters/{GROUP}"));
-            failovers.is_ok_and(|failovers| failovers.to_string().contains("not-awaited"))
-        }),
+        has_outwaited_a_server: has_outwaited_a_server(&site),
         has_copied_a_restarted_master: logs.iter().any(|log| logs::was_copied_at_once(log, behind_ms)),
         has_lost_a_lone_successor: logs.iter().any(|log| logs::has_died_uncopied(log)),
         first_syncs: logs::syncs_as_first_master(&logs[0]),
         history,
         folder: site.deployment.base().to_owned(),
+    })
+}
+
+fn has_outwaited_a_server(site: &Site) -> bool {
+    site.roster.sentinels.iter().any(|sentinel| {
+        let failovers = site.admin(*sentinel, &format!("/v1/masters/{GROUP}"));
+        failovers.is_ok_and(|failovers| failovers.to_string().contains("not-awaited"))
     })
 }
 

@@ -206,6 +206,11 @@ impl History {
         starts.any(|start| u64::try_from(at - start).is_ok_and(|ms| ms <= crate::parity::RULE_REACTION_MS))
     }
 
+    /// The inverse of [`Self::ms`], from the first event on.
+    pub(super) fn instant(&self, ms: i64) -> Instant {
+        self.first_event + Duration::from_millis(ms.max(0).unsigned_abs())
+    }
+
     pub(super) fn ms(&self, at: Instant) -> i64 {
         let ms = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
         ms(at.saturating_duration_since(self.first_event))

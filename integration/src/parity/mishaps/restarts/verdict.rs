@@ -6,6 +6,8 @@
 //! If a full sync of the first master finished only under Redis Sentinel, or both runs return to the snapshot of a sync that
 //! began later there, before either side had acted, the pair is repeated. A seed also fails if no pair could be compared.
 //!
+//! If the first master stays after a power cut, the unsynced writes that no replica had are not compared.
+//!
 //! A lost confirmed write is counted under a limit in these cases:
 //!
 //! - All servers that had it had restarted without an offset.
@@ -14,6 +16,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use anyhow::{Result, anyhow};
@@ -72,6 +75,8 @@ pub struct RunResult {
     pub(super) wrongly_lost: Vec<LostWrite>,
     /// The last master.
     pub master: usize,
+    /// When the writes were made that the first power cut discarded.
+    pub(super) unsynced: Option<RangeInclusive<i64>>,
     /// How often a sentinel paused an isolated master.
     pub pauses: usize,
     /// What became of the writes that the last master lacks.
@@ -298,9 +303,10 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
         return Verdict::LosesConfirmed(count);
     }
     let is_lossier = stock.trouble.is_none() && ours.destroyed().count() > stock.lost() + IN_FLIGHT;
+    let was_unsynced = |at: &i64| ours.master == 0 && (ours.unsynced.iter()).any(|span| span.contains(at));
     let excess = ours
         .destroyed()
-        .filter(|at| is_lossier && stock.keeps_writes_at(*at));
+        .filter(|at| is_lossier && stock.keeps_writes_at(*at) && !was_unsynced(at));
     let is_before_snapshot = has_fallen_back(plan, stock) && excess.clone().all(|at| at < LATEST_SYNC_MS);
     let excess: Vec<Option<Limit>> = excess.map(|at| Limit::of_write(plan, ours, at)).collect();
     let unexplained = excess.iter().filter(|limit| limit.is_none()).count();
