@@ -294,9 +294,9 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
     // A power cut closes no port, so the replicas cannot be parked, and the restarted master's first write is no decision.
     let is_undecided =
         |write: &LostWrite| plan.has_power_cut() && ours.history.follows_a_start(write.decided);
-    let limit_of = |write: &LostWrite| match was_copied && (write.is_on_a_fork || is_undecided(write)) {
-        true => Some(Limit::ImmediateSync),
-        false => (!has_offsets && ours.was_incomparable(write)).then_some(Limit::NoOffsets),
+    let limit_of = |write: &LostWrite| match !has_offsets && ours.was_incomparable(write) {
+        true => Some(Limit::NoOffsets),
+        false => (was_copied && (write.is_on_a_fork || is_undecided(write))).then_some(Limit::ImmediateSync),
     };
     let confirmed: Vec<Option<Limit>> = ours.wrongly_lost.iter().map(limit_of).collect();
     if let count @ 1.. = confirmed.iter().filter(|limit| limit.is_none()).count() {
