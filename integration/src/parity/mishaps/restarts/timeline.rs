@@ -78,7 +78,8 @@ pub(super) struct History {
     pub(super) crashed: Vec<usize>,
     /// The most servers that one request ended, with its retries.
     pub(super) most_crashes: usize,
-    pub(super) starts: Vec<i64>,
+    /// The time and the server of each start.
+    pub(super) starts: Vec<(i64, usize)>,
 }
 
 struct Timeline<'a> {
@@ -203,7 +204,8 @@ impl History {
     /// Whether a server had started too shortly before this time for the sentinels to have reacted.
     pub(super) fn follows_a_start(&self, at: i64) -> bool {
         let mut starts = self.starts.iter();
-        starts.any(|start| u64::try_from(at - start).is_ok_and(|ms| ms <= crate::parity::RULE_REACTION_MS))
+        starts
+            .any(|(start, _)| u64::try_from(at - start).is_ok_and(|ms| ms <= crate::parity::RULE_REACTION_MS))
     }
 
     /// The inverse of [`Self::ms`], from the first event on.
@@ -552,7 +554,7 @@ impl Timeline<'_> {
 
     fn launch(&mut self, server: usize, options: &[String]) -> Result<()> {
         self.servers[server] = State::Up;
-        self.history.starts.push(self.now_ms());
+        self.history.starts.push((self.now_ms(), server));
         self.site.launch_server(server, options)
     }
 }

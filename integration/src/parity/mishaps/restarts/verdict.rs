@@ -113,8 +113,9 @@ impl RunResult {
             false => write.decided,
         };
         let has_restarted = |server: &usize| {
-            let mut exits = self.history.exits.iter();
-            exits.any(|(at, exited)| exited == server && (write.at - SAME_TIME_MS..judged).contains(at))
+            // A server still confirms writes for a moment after it was told to stop.
+            let mut changes = self.history.exits.iter().chain(&self.history.starts);
+            changes.any(|(at, changed)| changed == server && (write.at - SAME_TIME_MS..judged).contains(at))
         };
         write.holders.iter().chain([&self.master]).all(has_restarted)
     }
@@ -221,7 +222,7 @@ impl Limit {
             && crashed.get(..2).is_some_and(|struck| {
                 (exits.iter().skip(2)).any(|(exit, server)| at <= *exit && !struck.contains(server))
             });
-        let is_uncopied = |start: &i64| {
+        let is_uncopied = |(start, _): &(i64, usize)| {
             (exits.iter())
                 .any(|(exit, _)| (*start..=exit + SAME_TIME_MS).contains(&at) && exit - start <= UNCOPIED_MS)
         };
