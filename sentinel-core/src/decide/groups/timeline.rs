@@ -3,13 +3,12 @@
 use sentinel_proto::types::WallTime;
 
 use crate::commit::{Command, Group, Phase, Plan, Step};
+use crate::model::history::PING_BYTES;
 use crate::model::instance::{InstanceFacts, Instances, ReportedRole};
 use crate::time::MonoTime;
 
 /// A first write that comes later than this after a switch indicates idle clients, not an outage.
 const FIRST_WRITE_WITHIN_S: u64 = 60;
-/// An idle master sends this much to its replicas every 10 seconds.
-const PING_BYTES: u64 = 14;
 
 /// The steps of the last failover that this node still expects.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -17,6 +17,9 @@ pub use accepted_loss::{AcceptedLoss, ChosenData};
 pub use id_chain::{Branch, Excess, Fork, IdChain, Position};
 pub use record::Record;
 
+/// A master sends this much to its replicas every 10 seconds, even while it is idle or paused.
+pub(crate) const PING_BYTES: u64 = 14;
+
 /// The replication history of one group, and the last known state of its servers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {

@@ -8,6 +8,7 @@ use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::HostPort;
 use smol_str::SmolStr;
 
+use crate::model::history::PING_BYTES;
 use crate::model::instance::ChangeMark;
 use crate::operation::{Operation, OperationResult};
 use crate::reconcile::context::{Context, Flow, Reply, WAIT};
@@ -231,12 +232,16 @@ impl CatchUp {
                 Progress::Behind
             };
         }
+        // A paused master still sends its `PING`, which is shorter than any write.
+        let lacks_no_write =
+            |next: u64| next > self.offset || self.offset.saturating_sub(next) == PING_BYTES - 1;
         match report {
             // A predecessor has demoted the master, which already replicates from this server.
             Some(report) if is_ours(&report.replid) => Progress::Reached,
             // `second_repl_offset` is the first offset after the old stream.
             Some(report)
-                if is_ours(&report.replid2) && unsigned(report.second_repl_offset) > Some(self.offset) =>
+                if is_ours(&report.replid2)
+                    && unsigned(report.second_repl_offset).is_some_and(lacks_no_write) =>
             {
                 Progress::Reached
             }
@@ -294,9 +299,8 @@ mod tests {
         assert_eq!(at(0, Earlier::None), Next::PauseFor(LONGEST_PAUSE_MS));
     }
 
-    #[test]
-    fn an_offset_under_another_replication_id_is_ignored() {
-        let catch_up = CatchUp {
+    fn paused_at_500() -> CatchUp {
+        CatchUp {
             sent: MonoTime(1),
             answered: MonoTime(2),
             ms: 1_000,
@@ -304,7 +308,34 @@ mod tests {
             replid: Some("new".into()),
             mark: None,
             reached_by: Vec::new(),
-        };
+        }
+    }
+
+    #[test]
+    fn a_promoted_replica_may_lack_one_ping() {
+        for (lacked, expected) in [
+            (0, Progress::Reached),
+            (14, Progress::Reached),
+            (17, Progress::Diverged),
+            (28, Progress::Diverged),
+        ] {
+            let report = InstanceReport {
+                role: Some(ReportedRole::Master),
+                replid2: Some("new".into()),
+                second_repl_offset: Some(501 - lacked),
+                ..InstanceReport::default()
+            };
+            assert_eq!(
+                paused_at_500().progress(None, Some(&report)),
+                expected,
+                "{lacked}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_offset_under_another_replication_id_is_ignored() {
+        let catch_up = paused_at_500();
         let reached = |link, offset, replid: Option<&str>| {
             let role = RoleReport::Replica {
                 master: HostPort::new("10.0.0.1", 6379),
