@@ -163,6 +163,7 @@ fn await_reports(cluster: &Cluster) -> Result<()> {
     wait_for("every instance has reported", TIMEOUT, || {
         let flags = sentinel.master()?.remove("flags").unwrap_or_default();
         ensure!(!flags.contains("disconnected"), "the master is {flags}");
+        let masters = sentinel.command(&["SENTINEL", "MASTERS"])?.array()?.len();
         for list in ["REPLICAS", "SENTINELS"] {
             let name = integration::harness::sentinel::GROUP;
             let reply = sentinel.command(&["SENTINEL", list, name])?;
@@ -176,6 +177,9 @@ fn await_reports(cluster: &Cluster) -> Result<()> {
                     get("name"),
                     get("flags")
                 );
+                // The masters that share a link are counted in the background.
+                let shared: usize = get("link-refcount").parse()?;
+                ensure!(shared <= masters, "{} still has a removed master", get("name"));
                 if list == "REPLICAS" {
                     ensure!(get("master-link-status") == "ok", "{} has no link", get("name"));
                     ensure!(get("slave-repl-offset") != "0", "{} has no offset", get("name"));
