@@ -60,10 +60,12 @@ fn a_large_export_is_applied_checked_and_listed() {
             apply(cluster, &text, &[])?;
             let export = cli(cluster, 0, &["export"], "")?.text;
             ensure!(export.len() > 64 * 1024, "{} bytes", export.len());
+            // The first removal queues behind the start of all monitors.
+            let (mut client, timeout) = (cluster.node(0)?.client()?, Duration::from_secs(20));
+            client.set_read_timeout(Some(timeout))?;
             for number in 0..MASTERS {
-                cluster
-                    .node(0)?
-                    .expect_ok(&["SENTINEL", "REMOVE", &format!("{long}&{number}")])?;
+                let reply = client.command(&["SENTINEL", "REMOVE", &format!("{long}&{number}")])?;
+                ensure!(reply.is_ok(), "{reply}");
             }
             apply(cluster, &export, &[])?;
             apply(cluster, &text, &["--dry-run"])?;
@@ -78,7 +80,7 @@ fn a_large_export_is_applied_checked_and_listed() {
                 checked.len()
             );
 
-            let (port, timeout) = (cluster.node(0)?.admin_port(), Duration::from_secs(20));
+            let port = cluster.node(0)?.admin_port();
             let (head, packed) = send(port, "GET /metrics", "Accept-Encoding: gzip\r\n", "", timeout)?;
             let mut page = String::new();
             flate2::read::GzDecoder::new(packed.as_slice()).read_to_string(&mut page)?;

@@ -93,8 +93,11 @@ impl Sources<'_> {
         let role = |server: &HostPort| observe(server).and_then(|observed| observed.role);
         let is_master = |server: &HostPort| role(server) == Some(ReportedRole::Master);
         // Like a stored address, it stays while its server is dead. It ends if the servers are back in their stored roles.
+        // Its promotion by this cluster closes the monitor's connection, which must not end it just before the switch.
+        let chosen = group.plan.as_deref().and_then(|plan| plan.phase.replica());
         let is_undone = |late: &LateAddress| {
             is_master(&group.address)
+                && chosen != Some(&late.address)
                 && !is_master(&late.address)
                 && (late.is_inferred || role(&late.address).is_some())
         };

@@ -59,6 +59,8 @@ fn pair(text: &str) -> Result<(String, String), String> {
 
 /// The obstacles that an operator has asked for.
 const CHOSEN: [&str; 3] = ["auto-failover-off", "paused", "downtime"];
+/// The obstacle that lasts only until the servers report again, as after a change of their login.
+const PASSING: &str = "reports";
 
 /// Sets the options, and exits with 3 if that has created another obstacle to a failover.
 pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
@@ -99,7 +101,12 @@ pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
         });
     }
     let done = print_message(client, Ok(format!("Done for {}.\n", args.master)));
-    let Some(why) = why() else {
+    let is_passing = |why: &Why| reason(why).is_some_and(|after| after == PASSING);
+    let Some(why) = poll_for(SETTLE_TIMEOUT, || {
+        let why = why();
+        (!why.as_ref().is_some_and(is_passing)).then_some(why)
+    })
+    .unwrap_or_else(why) else {
         return done;
     };
     let is_expected =

@@ -115,8 +115,9 @@ pub(crate) fn send_replicaof(cx: &mut Context<'_>, replica: &HostPort, need: Nee
         .get(replica)
         .and_then(|attempt| attempt.not_before);
     let change = RoleChange::Follow { resume_writes };
-    if set_aside::await_copy(cx, replica, change).is_err()
-        || cx.not_before(not_before).is_err()
+    // A server that has just been told to replicate may have done so since its last report, and needs no copy then.
+    if cx.not_before(not_before).is_err()
+        || set_aside::await_copy(cx, replica, change).is_err()
         || !cx.change_role(replica, change, None)
     {
         return;
