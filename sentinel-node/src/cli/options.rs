@@ -102,11 +102,14 @@ pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
     }
     let done = print_message(client, Ok(format!("Done for {}.\n", args.master)));
     let is_passing = |why: &Why| reason(why).is_some_and(|after| after == PASSING);
-    let Some(why) = poll_for(SETTLE_TIMEOUT, || {
-        let why = why();
-        (!why.as_ref().is_some_and(is_passing)).then_some(why)
-    })
-    .unwrap_or_else(why) else {
+    let mut latest = why();
+    if latest.as_ref().is_some_and(is_passing) {
+        poll_for(SETTLE_TIMEOUT, || {
+            latest = why();
+            (!latest.as_ref().is_some_and(is_passing)).then_some(())
+        });
+    }
+    let Some(why) = latest else {
         return done;
     };
     let is_expected =
