@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use integration::bench::surface::uncovered;
 use integration::harness::cli::{cli, options};
 use integration::harness::http::send;
+use integration::harness::resp::Client;
 use integration::harness::sentinel::Program;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 use serde_json::Value;
@@ -60,11 +61,15 @@ fn a_large_export_is_applied_checked_and_listed() {
             apply(cluster, &text, &[])?;
             let export = cli(cluster, 0, &["export"], "")?.text;
             ensure!(export.len() > 64 * 1024, "{} bytes", export.len());
-            // The first removal queues behind the start of all monitors.
-            let (mut client, timeout) = (cluster.node(0)?.client()?, Duration::from_secs(20));
-            client.set_read_timeout(Some(timeout))?;
+            // All at once: while these masters exist, their monitors keep a busy machine's sentinel from answering soon.
+            let (mut clients, timeout) = (Vec::new(), Duration::from_secs(60));
             for number in 0..MASTERS {
-                let reply = client.command(&["SENTINEL", "REMOVE", &format!("{long}&{number}")])?;
+                let mut client = Client::connect(cluster.node(0)?.port(), timeout)?;
+                client.send(&["SENTINEL", "REMOVE", &format!("{long}&{number}")])?;
+                clients.push(client);
+            }
+            for client in &mut clients {
+                let reply = client.read()?;
                 ensure!(reply.is_ok(), "{reply}");
             }
             apply(cluster, &export, &[])?;

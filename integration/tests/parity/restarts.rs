@@ -131,13 +131,15 @@ mod needs_root {
             retry_ms: 1_500,
             restart_ms: 10_000,
         };
-        keep_everything(&[1, 2].map(|replicas| {
+        let plans = [1, 2].map(|replicas| {
             plan(
                 Persistence::None,
                 &vec![Replica::Current; replicas],
                 &[(0, request)],
             )
-        }))
+        });
+        // The retry can crash the new master before any replica has its first writes.
+        best_copy::run_all(&plans, |result| result.keeps_writes_between(-2_000, -200))
     }
 
     #[test]

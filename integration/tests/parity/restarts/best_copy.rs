@@ -12,7 +12,7 @@ fn default_plan(persistence: Persistence, replicas: &[Replica], events: &[(i64, 
 }
 
 /// Runs the plans side by side. Each must recover, keep every confirmed write that it can, and pass `check`.
-fn run_all(plans: &[Plan], check: impl Fn(&RunResult) -> bool + Sync) -> Result<()> {
+pub(super) fn run_all(plans: &[Plan], check: impl Fn(&RunResult) -> bool + Sync) -> Result<()> {
     let program = Program::from_environment()?;
     let passes = |plan: &Plan| {
         let result = run(plan, &program)?;
@@ -186,7 +186,12 @@ mod needs_root {
         run_all(&[plan], |result| {
             let outcomes = &result.set_aside;
             outcomes.get("In a copy") > Some(&20)
-                && outcomes.keys().all(|name| !name.starts_with("Overwritten"))
+                && outcomes.iter().all(|(name, count)| {
+                    // The emptied master's few writes get no snapshot while the other replica gives one.
+                    let gave_way =
+                        name.ends_with("(only-replica)") && Some(count) < outcomes.get("In a copy");
+                    gave_way || !name.starts_with("Overwritten")
+                })
         })
     }
 

@@ -24,6 +24,8 @@ use crate::model::set_aside::{CopyResult, Failure, Reading, SetAside};
 const MAX_INTERRUPTIONS: usize = 3;
 /// How long a server waits for another one's copy. If both need a snapshot at once, the later one may have to do without.
 const TURN_MS: u64 = 1_000;
+/// How long after a switch a server waits for the copies of those that still follow it.
+const FOLLOWERS_FIRST_MS: u64 = 10_000;
 /// How much of the stream before the fork is searched for `SELECT`.
 const LOOK_BACK_BYTES: u64 = 1024 * 1024;
 
@@ -66,6 +68,18 @@ pub(crate) fn before_overwrite(view: &GroupView<'_>, server: &HostPort) -> Befor
             })
         }
     }
+}
+
+/// Whether another server that needs a copy still follows this parked one. Reading this one makes it a master, and the other would
+/// then replace its own data with this one's.
+pub(crate) fn endangers_a_follower(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let is_endangered = |other: &HostPort| {
+        let snapshot = view.snapshot(other).filter(|_| other != server);
+        snapshot.is_some_and(|own| own.follows.as_ref() == Some(server) && is_due(view, other, own))
+    };
+    !view.is_master(server)
+        && (view.switched_at).is_some_and(|at| view.now.ms_since(at) < FOLLOWERS_FIRST_MS)
+        && view.replicas().any(is_endangered)
 }
 
 fn is_due(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) -> bool {

@@ -15,7 +15,9 @@ use super::isolation::{RENEW_MS, pause, pause_ms};
 use super::send_throttled;
 use crate::commit::{Command, SetAsideStep};
 use crate::decide::data::gate::{RoleChange, build_operation};
-use crate::decide::data::set_aside::{BeforeOverwrite, before_overwrite, intent, reading};
+use crate::decide::data::set_aside::{
+    BeforeOverwrite, before_overwrite, endangers_a_follower, intent, reading,
+};
 use crate::decide::groups::{CopyProgress, GroupsEffect};
 use crate::model::set_aside::{CopyResult, Failure, SINCE, SetAside};
 use crate::operation::OperationResult;
@@ -68,6 +70,9 @@ pub(super) fn await_copy(cx: &mut Context<'_>, server: &HostPort, change: RoleCh
     match before_overwrite(&view, server) {
         BeforeOverwrite::Await(number) => end_if_abandoned(cx, number),
         BeforeOverwrite::Copy if cx.node.sets_aside && cx.node.state.supports(SINCE) => {
+            if endangers_a_follower(&view, server) {
+                return cx.wait(ASK_AGAIN_MS);
+            }
             let number = cx.group.next_set_aside();
             let record = myid(cx).and_then(|myid| intent(&view, server, myid.clone()));
             if let Some(record) = record.filter(|_| build_operation(&view, server, change).is_some())
