@@ -394,7 +394,9 @@ pub(crate) fn awaits_lost_data(view: &GroupView<'_>) -> bool {
     let master = &view.group.address;
     let is_empty = matches!(view.start(master), Some(Start::Empty | Start::PossiblyEmpty));
     let has_data = |server: &HostPort, record: &Record| {
-        let is_empty = view.last_snapshot(server).map(|last| last.is_empty);
+        // A server that is still loading may show no keys yet.
+        let last = view.last_snapshot(server).filter(|last| !last.is_loading);
+        let is_empty = last.map(|last| last.is_empty);
         !is_empty.unwrap_or(record.keys == 0)
             && view.instances.get(server).is_some_and(|facts| facts.priority > 0)
     };

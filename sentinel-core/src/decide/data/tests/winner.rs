@@ -268,6 +268,8 @@ fn a_replica_that_outlived_the_master_is_awaited_and_wins_after_its_own_restart(
             world.see(MASTER, &[RESTARTED, NO_HISTORY, loaded]);
             let expected = |verdict| Some(if has_outlived { verdict } else { Verdict::Keep });
             assert_eq!(verdict(&world.view()), expected(Verdict::Park), "{loaded}");
+            world.replica_restarts(ONE, &["loading:1 keys:0"]);
+            assert_eq!(verdict(&world.view()) == Some(Verdict::Park), has_outlived);
             world.replica_restarts(ONE, &[returned]);
             assert_eq!(verdict(&world.view()), expected(Verdict::Stale), "{loaded}");
         }
