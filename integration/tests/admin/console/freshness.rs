@@ -34,7 +34,8 @@ mod needs_chromium {
                 cluster.require_ours();
                 let front = Front::start(cluster.node(0)?.admin_port())?;
                 let page = &mut signed_in(front.port())?;
-                front.inject(Fault::Slow(4_000));
+                // The browser sends six requests at a time, so a round takes twice this, which is still within its limit.
+                front.inject(Fault::Slow(2_000));
                 expect_stale(page)?;
                 page.expect("#trouble", "answers too slowly")?;
                 front.inject(Fault::None);
