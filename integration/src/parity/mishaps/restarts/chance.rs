@@ -6,7 +6,8 @@ use std::time::Instant;
 use serde_json::Value;
 
 use super::confirmed::{Confirmed, FIRST_SAMPLED};
-use super::plan::{Event, Exit, Plan};
+use super::logs;
+use super::plan::{Event, Exit, Outage, Plan, Replica};
 use super::timeline::History;
 use crate::harness::sentinel::GROUP;
 use crate::harness::time::from_unix_ms;
@@ -50,4 +51,17 @@ pub(super) fn discarded_by_first_cut(
     let mut sampled = writes.iter().step_by(FIRST_SAMPLED);
     let survivor = sampled.rfind(|write| write.at < cut && samples.was_seen(write.number, cut))?;
     (outage.server == 0 && outage.exit == Exit::PowerCut).then(|| history.ms(survivor.at)..=cut_ms)
+}
+
+/// If the plan begins with the master's end: the offset that each throttled replica had reached. The machine's load decides that.
+/// A replica counts only if no sentinel can have cut its stream short.
+pub(super) fn reached_over_slow_links(plan: &Plan, logs: &[String]) -> Vec<Option<u64>> {
+    let Some((_, Event::Outage(outage @ Outage { server: 0, .. }))) = plan.events.first() else {
+        return Vec::new();
+    };
+    let reached = |(replica, log): (&Replica, &String)| {
+        let (offset, has_broken) = logs::end_of_first_stream(log)?;
+        (*replica == Replica::Behind && (has_broken || outage.unplugs_its_host())).then_some(offset)
+    };
+    plan.replicas.iter().zip(&logs[1..]).map(reached).collect()
 }

@@ -57,3 +57,19 @@ pub(super) fn syncs_as_first_master(log: &str) -> Vec<usize> {
         .take_while(|process| !process.contains("Connecting to MASTER"));
     masters.map(|process| process.matches(SYNCED).count()).collect()
 }
+
+/// The offset at which the first master's stream ended for a replica, and whether the link broke before any command closed it.
+pub(super) fn end_of_first_stream(log: &str) -> Option<(u64, bool)> {
+    let process = *processes(log).first()?;
+    let markers = ["valid up to offset", "Trying a partial resynchronization"];
+    let (before, rest) = process.split_at(markers.iter().filter_map(|text| process.find(text)).min()?);
+    let offset = rest
+        .split_once(':')?
+        .1
+        .split(['.', ')'])
+        .next()?
+        .trim()
+        .parse()
+        .ok()?;
+    Some((offset, before.contains("Reconnecting to MASTER")))
+}

@@ -73,6 +73,13 @@ pub struct Outage {
     pub returns_empty: bool,
 }
 
+impl Outage {
+    /// Whether the host sends nothing from the first moment.
+    pub(super) fn unplugs_its_host(&self) -> bool {
+        matches!(self.exit, Exit::Kill | Exit::PowerCut) && self.scope != Scope::Server
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
     Outage(Outage),

@@ -434,7 +434,7 @@ impl Timeline<'_> {
             self.after(for_ms, Action::Thaw(server, scope));
             return Ok(());
         }
-        if exit != Exit::Stop && scope != Scope::Server {
+        if outage.unplugs_its_host() {
             self.site
                 .hosts
                 .set_plugged(self.site.servers[server].host, false)?;

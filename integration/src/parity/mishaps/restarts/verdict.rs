@@ -4,7 +4,8 @@
 //! master is not a write that it keeps.
 //!
 //! If a full sync of the first master finished only under Redis Sentinel, or both runs return to the snapshot of a sync that
-//! began later there, before either side had acted, the pair is repeated. A seed also fails if no pair could be compared.
+//! began later there, before either side had acted, the pair is repeated. So is a pair that differs only in the first master's
+//! writes, of which a throttled replica received more there. A seed also fails if no pair could be compared.
 //!
 //! If the first master stays after a power cut, the unsynced writes that no replica had are not compared.
 //!
@@ -91,6 +92,8 @@ pub struct RunResult {
     pub(super) has_lost_a_lone_successor: bool,
     /// For each process of the first master until it was replaced, how many full syncs it completed.
     pub(super) first_syncs: Vec<usize>,
+    /// For each throttled replica, how far the first master's stream had come when that master ended.
+    pub(super) slow_offsets: Vec<Option<u64>>,
     pub(super) history: History,
     pub folder: PathBuf,
 }
@@ -276,7 +279,7 @@ enum Verdict {
     Destroys(usize),
     /// Only Redis Sentinel kept everything unattended.
     NeedsOperator,
-    /// A full sync beat the master's end only under Redis Sentinel, or had a later snapshot there, before either side had acted. The pair shows nothing.
+    /// Replication had come further under Redis Sentinel before either side had acted. The pair shows nothing.
     Incomparable,
 }
 
@@ -286,6 +289,14 @@ fn has_fallen_back(plan: &Plan, run: &RunResult) -> bool {
         .iter()
         .any(|replica| matches!(replica, Replica::Rewriting))
         && !run.keeps_writes_at(LATEST_SYNC_MS)
+}
+
+/// Whether a throttled replica received more under Redis Sentinel, and this write is from before the first master ended.
+fn was_further_behind(ours: &RunResult, stock: &RunResult, at: i64) -> bool {
+    let mut offsets = ours.slow_offsets.iter().zip(&stock.slow_offsets);
+    let exit = ours.history.exits.iter().find(|(_, server)| *server == 0);
+    offsets.any(|(ours, stock)| ours.is_some() && ours < stock)
+        && exit.is_some_and(|(exit, _)| at <= exit + SAME_TIME_MS)
 }
 
 fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
@@ -309,11 +320,13 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
         .destroyed()
         .filter(|at| is_lossier && stock.keeps_writes_at(*at) && !was_unsynced(at));
     let is_before_snapshot = has_fallen_back(plan, stock) && excess.clone().all(|at| at < LATEST_SYNC_MS);
+    let is_lag = excess.clone().all(|at| was_further_behind(ours, stock, at));
     let excess: Vec<Option<Limit>> = excess.map(|at| Limit::of_write(plan, ours, at)).collect();
     let unexplained = excess.iter().filter(|limit| limit.is_none()).count();
     if unexplained > IN_FLIGHT {
         let mut syncs = ours.first_syncs.iter().zip(&stock.first_syncs);
         return match is_before_snapshot && ours.destroyed().all(|at| at > EARLIEST_SYNC_MS)
+            || is_lag
             || syncs.any(|(ours, stock)| ours < stock)
         {
             true => Verdict::Incomparable,
