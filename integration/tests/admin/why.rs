@@ -255,7 +255,7 @@ fn why_says_what_rules_out_an_early_failover() {
         cluster.wait_recorded()?;
         expect_delay(cluster, None)?;
         cluster.servers[0].kill()?;
-        expect_delay(cluster, Some("was replaced less than a minute ago"))?;
+        expect_delay(cluster, Some("gets up to a minute to be attached again"))?;
         cluster.servers[0].restart()?;
         expect_delay(cluster, None)?;
         // Once it is down again, only the log shows that it was attached.

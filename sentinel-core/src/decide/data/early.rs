@@ -23,7 +23,7 @@ const REATTACH_WITHIN_MS: u64 = 60_000;
 /// Why a crashed master is replaced only after `down-after-milliseconds`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CrashDelay {
-    /// The last automatic failover replaced this master less than a minute ago, and it is not a replica yet.
+    /// The last automatic failover replaced this master, which is not a replica yet. This sentinel has known the present one for less than a minute.
     RecentFailover(HostPort),
     /// The master was silent before it crashed, and may have taken writes that nobody saw.
     WasSilent,
@@ -40,7 +40,7 @@ impl fmt::Display for CrashDelay {
         match self {
             Self::RecentFailover(old) => write!(
                 f,
-                "{old} was replaced less than a minute ago, and is not attached again"
+                "{old} was replaced, and gets up to a minute to be attached again"
             ),
             Self::WasSilent => {
                 f.write_str("the master is silent, and may be taking writes that no sentinel sees")
@@ -94,7 +94,9 @@ fn recently_replaced<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
     let is_attached = *old == view.group.address
         || view.record(old).is_some_and(|record| record.in_sync)
         || stayed_in_sync(view, old);
-    (last.age_ms(view.wall) < REATTACH_WITHIN_MS && !is_attached).then_some(old)
+    // The plan's own time is another sentinel's wall clock, which can be wrong by more than the wait.
+    let is_recent = view.now.ms_since(view.switched_at?) < REATTACH_WITHIN_MS;
+    (is_recent && !is_attached).then_some(old)
 }
 
 /// Whether this sentinel lost the master well before its crash, and so knows no recent offset. A firewall can make the port look
