@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::harness::hosts::{Block, Hosts};
+use integration::harness::resp::Value;
 use integration::harness::runs;
 use integration::harness::sentinel::{GROUP, Program};
-use integration::harness::time::now;
+use integration::harness::time::{now, pause_ms};
 use integration::harness::wait::{holds_for, wait_for_every};
 use integration::parity::IN_FLIGHT;
 use integration::parity::mishaps::plan::{Mistake, Setup, Shortage, Step, Target};
@@ -574,6 +575,28 @@ mod needs_root {
                 case.site.deployment.servers[1..].iter().try_for_each(|replica| {
                     contains(replica.ask(&["INFO", "replication"])?, "master_link_status:up")
                 })
+            })
+        })
+    }
+
+    #[test]
+    fn replicas_do_not_copy_an_emptied_master_that_the_raft_leader_cannot_reach() -> Result<()> {
+        running(APART, |case| {
+            let mut master = case.site.deployment.servers[0].client()?;
+            master.command(&["SET", "before", "kept"])?;
+            ensure!(master.command(&["WAIT", "2", "0"])? == Value::Int(2));
+            case.cut_raft_leader_from(&[0])?;
+            case.site.deployment.servers[0].discard();
+            case.site.deployment.servers[0].wipe()?;
+            // It returns before `down-after-milliseconds`, as under a service manager.
+            pause_ms(1_000);
+            case.site.start_server(0)?;
+            wait("a replica with the data is the master", || {
+                ensure!(case.site.master() != 0, "not yet");
+                contains(
+                    case.site.deployment.servers[case.site.master()].ask(&["GET", "before"])?,
+                    "kept",
+                )
             })
         })
     }

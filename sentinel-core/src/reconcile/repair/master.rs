@@ -17,6 +17,10 @@ use crate::time::MonoTime;
 
 /// A reachable server that has not reported its role for this long never will: our user may lack the permission.
 const REPORT_WITHIN_MS: u64 = 10_000;
+/// The other sentinels need this long to see that the repairer has parked the replicas, or has opened a plan.
+const STEP_IN_AFTER_MS: u64 = 150;
+/// The replicas' links close within this long of the master's end. A sentinel that a firewall refuses must not keep interrupting their syncs.
+const STEP_IN_UNTIL_MS: u64 = 3_000;
 
 pub(super) fn step(cx: &mut Context<'_>) {
     if let Some(change) = change(cx) {
@@ -34,6 +38,24 @@ pub(crate) fn detach_replicas(cx: &mut Context<'_>) {
     {
         send_throttled(cx, replica, RoleChange::Detach);
     }
+}
+
+/// Parks the replicas that the repairer has left, because it may be cut off from the master. Returns whether there are any.
+pub(super) fn detach_if_neglected(cx: &mut Context<'_>, since: MonoTime) -> bool {
+    let ended = cx
+        .facts(&cx.group.address)
+        .and_then(|facts| (facts.silent_since).or_else(|| facts.snapshot.as_ref()?.memory.predecessor_seen));
+    if ended.is_none_or(|at| cx.now.ms_since(at) >= cx.with_slack(STEP_IN_UNTIL_MS)) {
+        return false;
+    }
+    let replicas = copies_to_detach(&cx.view());
+    let from = since.plus(cx.with_slack(STEP_IN_AFTER_MS));
+    for replica in &replicas {
+        if cx.not_before(Some(from)).is_ok() {
+            send_throttled(cx, replica, RoleChange::Detach);
+        }
+    }
+    !replicas.is_empty()
 }
 
 /// The role change that the master needs.

@@ -1,7 +1,7 @@
 //! Corrects the servers whose role or master differs from the log, between failovers.
 //!
 //! One sentinel, the repairer, does this. It is the Raft leader, or another sentinel if the leader does not monitor or reach the
-//! master ([`crate::observe::delegation`]). The other sentinels step in if a replica stays misconfigured.
+//! master ([`crate::observe::delegation`]). The other sentinels step in if a replica stays misconfigured, or is not parked in time.
 
 pub(super) mod isolation;
 pub(super) mod loss;
@@ -92,6 +92,11 @@ pub(super) fn step(cx: &mut Context<'_>) {
 
 /// Corrects the replicas if the repairer has not. `since` is [`Repairs::neglected_since`] from the previous evaluation.
 pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
+    let since = since.unwrap_or(cx.now);
+    if cx.group.ledger.is_none() && master::detach_if_neglected(cx, since) {
+        cx.work.repairs.neglected_since = Some(since);
+        return;
+    }
     let is_wrong = |replica: &HostPort| {
         let need = reported(cx.observations, replica, &cx.group.address, cx.now);
         matches!(need, Need::Demotion | Need::Correction) && !cx.group.lineage.protected.contains_key(replica)
@@ -100,7 +105,7 @@ pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
         cx.work.repairs.attempts.clear();
         return cx.work.repairs.data_held.clear();
     }
-    let since = *cx.work.repairs.neglected_since.insert(since.unwrap_or(cx.now));
+    cx.work.repairs.neglected_since = Some(since);
     if cx
         .not_before(Some(since.plus(cx.with_slack(NEGLECTED_MS))))
         .is_ok()

@@ -97,6 +97,13 @@ fn await_grace(cx: &mut Context<'_>, replica: &HostPort, need: Need) -> Flow {
             .or_insert(first)
             .not_before;
         cx.not_before(not_before)?;
+        // Another sentinel may have parked it for an end of the master that this one cannot see. A later answer rules that out.
+        let answered = cx.facts(&cx.group.address).map(|master| master.last_ok);
+        if answered.is_none_or(|at| cx.now.ms_since(at) > WRONG_MASTER_GRACE_MS)
+            && cx.view().is_parked(replica)
+        {
+            cx.wait(WRONG_MASTER_GRACE_MS / 2)?;
+        }
     }
     // After a manual promotion, the operator's next step may be to point the master at it.
     match left_alone_until(&cx.view(), replica) {
