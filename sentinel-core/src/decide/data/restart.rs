@@ -379,6 +379,16 @@ pub(crate) fn copies_to_detach<'a>(view: &GroupView<'a>) -> Vec<&'a HostPort> {
     }
 }
 
+/// Whether a replica is parked, and the master has not answered since that replica's link closed. Another sentinel may have seen
+/// the master end.
+pub(crate) fn may_have_outlived_master(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    let both = view
+        .instances
+        .get(&view.group.address)
+        .zip(view.snapshot(replica));
+    view.is_parked(replica) && both.is_some_and(|(master, own)| master.last_ok < own.memory.unlinked_at)
+}
+
 /// Whether a replica is trying to connect to the master's address.
 pub(crate) fn seeks_master(view: &GroupView<'_>, replica: &HostPort) -> bool {
     let report = view

@@ -122,7 +122,7 @@ pub struct Memory {
     /// When its replication link was last seen up.
     pub(crate) linked_at: Option<MonoTime>,
     /// When its link was first seen down after that.
-    pub(super) unlinked_at: MonoTime,
+    pub(crate) unlinked_at: MonoTime,
     /// The bytes that it wrote to its AOF for each byte that it received, when that file last grew.
     pub(super) aof_growth: u64,
     /// It has had no AOF, or may have had a full sync, since it was last seen with no rewrite pending.

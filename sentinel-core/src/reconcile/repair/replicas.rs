@@ -10,10 +10,11 @@ use super::{Attempt, send_throttled, set_aside, sync};
 use crate::commit::Command;
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::protection::{Overwrite, left_alone_until, overwrite};
+use crate::decide::data::restart::may_have_outlived_master;
 use crate::decide::groups::{GroupsEffect, Reconf};
 use crate::observe::repair_delay::{enabled_at, has_linked_replica};
 use crate::operation::OperationResult;
-use crate::reconcile::context::{Context, Flow, Reply};
+use crate::reconcile::context::{Context, Flow, Reply, WAIT};
 use crate::time::MonoTime;
 
 /// `REPLICAOF` is repeated after this long, doubling up to the maximum.
@@ -97,12 +98,9 @@ fn await_grace(cx: &mut Context<'_>, replica: &HostPort, need: Need) -> Flow {
             .or_insert(first)
             .not_before;
         cx.not_before(not_before)?;
-        // Another sentinel may have parked it for an end of the master that this one cannot see. A later answer rules that out.
-        let answered = cx.facts(&cx.group.address).map(|master| master.last_ok);
-        if answered.is_none_or(|at| cx.now.ms_since(at) > WRONG_MASTER_GRACE_MS)
-            && cx.view().is_parked(replica)
-        {
-            cx.wait(WRONG_MASTER_GRACE_MS / 2)?;
+        // The master's next answer causes another evaluation.
+        if may_have_outlived_master(&cx.view(), replica) {
+            return WAIT;
         }
     }
     // After a manual promotion, the operator's next step may be to point the master at it.
