@@ -173,8 +173,13 @@ fn crashes_in_a_partition(conditions: &str) -> Result<()> {
     with_crash_detection(setup, |d, firewall| {
         let master = d.master()?;
         let ip = d.network.ip(master);
-        let cut = [("saddr", "daddr"), ("daddr", "saddr")];
-        firewall.set(&cut.map(|(end, other)| format!("ip {end} {ip} ip {other} != 127.0.0.1 drop")))?;
+        // A probe that has arrived gets its reply. If only TCP had acknowledged it, that sentinel would send nothing more, and so
+        // would get no reset after the crash.
+        let sentinels = ALL.map(|node| d.network.sentinel_ip(node).to_string()).join(", ");
+        firewall.set(&[
+            format!("ip daddr {ip} ip saddr != 127.0.0.1 drop"),
+            format!("ip saddr {ip} ip daddr != {{ 127.0.0.1, {sentinels} }} drop"),
+        ])?;
         let replicated = d.client.acknowledged();
         d.wait("the master has taken four seconds of writes", || {
             ensure!(d.client.acknowledged() >= replicated + 200);

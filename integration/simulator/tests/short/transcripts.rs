@@ -40,3 +40,20 @@ fn scenarios_match_their_transcripts() {
     assert!(files.len() >= 25, "{} scenarios", files.len());
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
+
+/// A mutation counts as detected in any variation of its scenario, which could hide that the scenario fails without it too.
+#[test]
+fn scenarios_of_mutations_pass_without_them() {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scripts/rules");
+    let files = Vec::from_iter(
+        std::fs::read_dir(folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().path()),
+    );
+    assert!(!files.is_empty());
+    for file in files {
+        let scenario = Scenario::parse(&std::fs::read_to_string(&file).unwrap()).unwrap();
+        let broken = Vec::from_iter(scenario.run().1.into_iter().map(|failure| failure.message));
+        assert!(broken.is_empty(), "{}: {broken:?}", file.display());
+    }
+}
