@@ -1,8 +1,8 @@
 //! Runs an automatic failover, which replaces a master that is objectively down.
 //!
 //! The plan (the log's record of the failover) may be committed seconds after it was proposed. If the master has recovered by then,
-//! it stays the master. If it restarts during the plan, it stays unless the chosen replica was already sent its promotion: no other
-//! replica is tried, and a confirmed promotion is not undone.
+//! it stays the master. If it restarts during the plan, no other replica is tried. A promotion that was already sent is undone only
+//! if that master is known to have all that the replica has.
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
@@ -15,7 +15,7 @@ use super::steps::{rollback, select, switch};
 use super::work::Origin;
 use crate::commit::{Plan, PlanOutcome};
 use crate::deadlines::ANSWERING_MS;
-use crate::decide::data::restart::{Verdict, verdict};
+use crate::decide::data::restart::{Verdict, has_all_of, verdict};
 use crate::decide::quorum::{is_seen_serving, just_recovered, receiving_replica};
 use crate::model::instance::InstanceFacts;
 
@@ -73,11 +73,12 @@ impl Strategy for Automatic {
         let flow = keep_master(cx, plan, promotion, has_recovered).and_then(|()| {
             promotion.observe(cx, plan);
             match &rollback {
-                // A promotion that succeeds late is kept, unless the same master process is back.
+                // A promotion that succeeds late is kept, unless the master is back with all its data.
                 Some(outcome)
                     if !promotion.is_promoted()
                         || *outcome == PlanOutcome::MasterReturned
-                            && !cx.view().has_restarted(&plan.old_address) =>
+                            && (!cx.view().has_restarted(&plan.old_address)
+                                || has_all_of(&cx.view(), &promotion.replica)) =>
                 {
                     Err(Stop::Abort(outcome.clone()))
                 }
@@ -107,21 +108,26 @@ enum Master {
     Down,
     /// See [`is_recovering`].
     Recovering,
+    /// It is recovering, as another process that has all of the chosen replica's data.
+    Returning,
     /// It has recovered, but does not answer this sentinel as a master.
     Unconfirmed,
-    /// It has recovered and serves, as another process than the recorded one.
+    /// It has recovered and serves, as another process that may lack some of the chosen replica's data.
     Restarted,
-    /// The recorded process serves again.
+    /// It serves again, as the recorded process or with all of that data.
     Serving,
 }
 
 impl Master {
-    fn of(cx: &Context<'_>, plan: &Plan, has_recovered: bool) -> Self {
+    fn of(cx: &Context<'_>, plan: &Plan, promotion: &Promotion, has_recovered: bool) -> Self {
+        let has_all = || has_all_of(&cx.view(), &promotion.replica);
         match has_recovered {
+            false if is_recovering(cx) && has_all() => Self::Returning,
             false if is_recovering(cx) => Self::Recovering,
             false => Self::Down,
             true if !serves(cx, plan) => Self::Unconfirmed,
             true if cx.view().is_recorded_process(&plan.old_address) => Self::Serving,
+            true if has_all() => Self::Serving,
             true => Self::Restarted,
         }
     }
@@ -188,6 +194,8 @@ fn next(master: Master, replica: Replica) -> Next {
     match (master, replica) {
         (Down, _) | (Recovering, Unreported | PerhapsPromoted | Switching) => Next::Promote,
         (Recovering, Substitute | NeverSent | NotArrived) => Next::Wait,
+        (Returning, Switching) => Next::Promote,
+        (Returning, _) => Next::Wait,
         (Unconfirmed | Restarted | Serving, Unreported) => Next::Wait,
         (Unconfirmed | Restarted | Serving, NeverSent) => Next::Close,
         (Unconfirmed | Restarted | Serving, Substitute)
@@ -202,7 +210,7 @@ fn next(master: Master, replica: Replica) -> Next {
 /// Ends the plan for a master that has recovered, and waits for one that is recovering.
 fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_recovered: bool) -> Flow {
     match next(
-        Master::of(cx, plan, has_recovered),
+        Master::of(cx, plan, promotion, has_recovered),
         Replica::of(cx, plan, promotion),
     ) {
         Next::Promote => Ok(()),
@@ -329,6 +337,7 @@ mod tests {
         for (master, expected) in [
             (Down, [Promote, Promote, Promote, Promote, Promote, Promote]),
             (Recovering, [Wait, Wait, Wait, Promote, Promote, Promote]),
+            (Returning, [Wait, Wait, Wait, Wait, Wait, Promote]),
             (Unconfirmed, [RollBack, Close, Promote, Wait, Promote, Promote]),
             (Restarted, [RollBack, Close, RollBack, Wait, Promote, Promote]),
             (Serving, [RollBack, Close, RollBack, Wait, RollBack, Promote]),

@@ -1,5 +1,6 @@
 //! Tests that the right copy wins under the default settings. `REDIS_SERVER` selects the server.
 
+use integration::harness::redis;
 use integration::parity::mishaps::restarts::RunResult;
 use integration::parity::mishaps::restarts::plan::Drain;
 
@@ -166,6 +167,25 @@ mod needs_root {
         });
         run_all(&plans, |result| {
             result.master == 1 && result.keeps_writes_between(-1_000, -100)
+        })
+    }
+
+    /// The master's snapshot is from its clean stop. The replica stops just before the crash, or long before it.
+    #[test]
+    fn a_master_that_restarts_from_an_old_snapshot_waits_for_a_stopped_replica() -> Result<()> {
+        let plans = [0, 15_000].map(|earlier_ms| {
+            let events = [
+                (0, away(Exit::Stop, 0, 500)),
+                (21_000 - earlier_ms, away(Exit::Stop, 1, earlier_ms + 9_000)),
+                (earlier_ms + 50, away(Exit::Kill, 0, 1_000)),
+            ];
+            default_plan(Persistence::Snapshots, &[Replica::Current], &events)
+        });
+        // Redis 6.2 loads no offset, so its master stays.
+        let has_offsets = !redis::is_redis_6(&redis::program()?)?;
+        run_all(&plans, |result| match has_offsets {
+            true => result.master == 1 && !result.has_writes_between(24_000, 29_000),
+            false => result.master == 0,
         })
     }
 

@@ -242,7 +242,7 @@ fn had_no_time_to_link(view: &GroupView<'_>, server: &HostPort) -> bool {
     (last_seen.zip(view.switched_at)).is_some_and(|(seen, at)| seen <= at.plus(LINK_WITHIN_MS))
         && !view.has_restarted(server)
         && is_within_lag_limit(view, &position, fork)
-        && !has_whole_aof(view, &position)
+        && !has_whole_aof(view, Some(&position))
         && !is_outvoted(view, server)
 }
 
@@ -303,30 +303,39 @@ fn had_clean_end(view: &GroupView<'_>) -> bool {
         })
 }
 
-/// The table's second line, for a replica at `position`.
-fn has_whole_aof(view: &GroupView<'_>, position: &Position) -> bool {
+/// The table's second line, for a replica at `position`, or for any.
+fn has_whole_aof(view: &GroupView<'_>, position: Option<&Position>) -> bool {
     let master = &view.group.address;
     view.snapshot(master).is_some_and(|snapshot| snapshot.has_aof)
         && (view.settings.is_some_and(|settings| settings.syncs_every_write)
             || had_clean_end(view)
-            || view
-                .end(master)
-                .is_some_and(|end| end.has_longer_aof_than(position)))
+            || (view.end(master).zip(position)).is_some_and(|(end, at)| end.has_longer_aof_than(at)))
+}
+
+/// Whether the restarted master is known to have all that a replica has, so that this replica's promotion can be undone.
+pub(crate) fn has_all_of(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    !view.are_rules_off()
+        && matches!(verdict(view), Some(Verdict::Keep | Verdict::Wait))
+        && (has_whole_aof(view, None) || view.loss(&view.group.address, replica) == Loss::None)
 }
 
 /// The table's second and third lines, for a replica at `position` that outlived the master.
 fn beats_loaded_data(view: &GroupView<'_>, position: &Position) -> bool {
     let master = &view.group.address;
-    let end = view.end(master);
-    let recorded = view.record(master).and_then(|record| record.position.as_ref());
-    let last_seen = end.map(|end| &end.position).or(recorded);
     // The last bytes that a sentinel saw may have been on their way when the power failed. The file lacks more.
     let is_current = |last_seen: &Position| match view.snapshot(master).is_some_and(|own| own.has_aof) {
         true => is_within_lag_limit(view, position, &furthest_seen(view, last_seen)),
         // A snapshot can be far older than any replica.
         false => is_within_lag_limit(view, position, last_seen),
     };
-    !has_whole_aof(view, position) && last_seen.is_some_and(is_current)
+    !has_whole_aof(view, Some(position)) && last_seen_of_master(view).is_some_and(is_current)
+}
+
+/// The last known position of the master's previous process.
+fn last_seen_of_master<'a>(view: &GroupView<'a>) -> Option<&'a Position> {
+    let master = &view.group.address;
+    let recorded = || view.record(master)?.position.as_ref();
+    view.end(master).map(|end| &end.position).or_else(recorded)
 }
 
 /// A replica, even one that has stopped since, may have reported more of the master's history than the master did.
@@ -409,23 +418,39 @@ pub(crate) fn awaits_lost_data(view: &GroupView<'_>) -> bool {
         let is_empty = last.map(|last| last.is_empty);
         !is_empty.unwrap_or(record.keys == 0)
             && view.instances.get(server).is_some_and(|facts| facts.priority > 0)
+            && !view.group.lineage.protected.contains_key(server)
     };
-    let has_more = |position: Position| {
-        let lacked = view
-            .position(master)
-            .and_then(|own| view.chain.excess(&position, &own, false));
-        lacked.map_or_else(|| beats_loaded_data(view, &position), |lacked| lacked.bytes > 0)
+    let is_ahead = |position: &Position| {
+        let lacked = view.chain.excess(position, &view.position(master)?, false);
+        lacked.map(|lacked| lacked.bytes > 0)
     };
     // A master that has loaded data suggests that its replicas are persistent too.
-    let would_win = |server: &HostPort| match is_empty {
+    let would_win = |server: &HostPort, record: &Record| match is_empty {
         true => {
             view.end(master).is_none_or(|end| end.empty_at.is_none())
                 && (view.persists(server) || view.may_be_running(server))
         }
-        false => survivor_position(view, server).is_some_and(has_more),
+        false => match survivor_position(view, server).filter(|_| record.in_sync) {
+            Some(at) => is_ahead(&at).unwrap_or_else(|| beats_loaded_data(view, &at)),
+            None => last_reached(view, server, record).and_then(|at| is_ahead(&at)) == Some(true),
+        },
     };
+    let unreachable = view.replicas().filter(|replica| view.snapshot(replica).is_none());
     view.has_restarted(master)
-        && (view.missing()).any(|(server, record)| has_data(server, record) && would_win(server))
+        && (unreachable.filter_map(|replica| Some((replica, view.record(replica)?))))
+            .any(|(replica, record)| has_data(replica, record) && would_win(replica, record))
+}
+
+/// How much of the history of the master's previous process an unreachable replica had. It may have saved all that as it stopped.
+fn last_reached(view: &GroupView<'_>, replica: &HostPort, record: &Record) -> Option<Position> {
+    let end = last_seen_of_master(view)?;
+    if record.in_sync {
+        return Some(end.clone());
+    }
+    let mut own = view.last_position(replica).or_else(|| record.position.clone())?;
+    let probed = view.instances.get(replica)?.report.as_ref();
+    own.offset = own.offset.max(probed.map_or(0, |report| report.offset));
+    view.chain.common(&own, end)
 }
 
 /// Whether `data-park` applies to the restarted master: an unreachable server may return with more data.

@@ -6,6 +6,7 @@
 //! | Replaced while it was silent | Once, on the connection that is still open | It wakes, and the pause expires |
 //! | Replaced, and answering as a master | At once | It is demoted |
 //! | Restarted with less data than a replica | At once, if this sentinel has a majority | It is parked or replaced |
+//! | Restarted while a replica is being promoted | Likewise, unless the promotion will be undone | The failover ends |
 //!
 //! Every sentinel does this on its own, and commits nothing. A pause changes no setting and is short, so it ends by itself unless
 //! it is renewed. `CLIENT UNPAUSE` is never sent, because it would also end somebody else's pause.
@@ -16,9 +17,9 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::{AttachedReplica, InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, NodeId};
 
-use crate::commit::{Group, Phase};
+use crate::commit::{Group, Phase, Plan};
 use crate::deadlines::ROUND_TRIPS_TO_ASK;
-use crate::decide::data::restart::{Verdict, verdict};
+use crate::decide::data::restart::{Verdict, has_all_of, verdict};
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::GroupsEffect;
 use crate::decide::quorum::safeguard::write_fence::{is_pause_on, pause_exception};
@@ -110,13 +111,15 @@ pub(super) fn pause(cx: &mut Context<'_>, server: &HostPort) {
     cx.effects.push(pause);
 }
 
-/// Whether the restarted master takes writes that a failover under data rule 1 would discard.
+/// Whether the restarted master takes writes that a failover would discard: one under data rule 1, or the one that is open.
 fn is_about_to_be_replaced(cx: &Context<'_>) -> bool {
     let view = cx.view();
+    let goes_ahead = |plan: &Plan| matches!(&plan.phase, Phase::Chosen { replica } if plan.cause.is_requested() || !has_all_of(&view, replica));
     cx.node.has_majority
         && !cx.node.tilt.is_on()
         && view.is_master(&cx.group.address)
-        && matches!(verdict(&view), Some(Verdict::Stale | Verdict::Park))
+        && (matches!(verdict(&view), Some(Verdict::Stale | Verdict::Park))
+            || view.has_restarted(&cx.group.address) && cx.group.plan.as_deref().is_some_and(goes_ahead))
 }
 
 /// Whether a server was a master, and has not been seen to replicate since.
