@@ -113,6 +113,13 @@ fn apply_remedy(cluster: &Cluster, words: &str) -> Result<()> {
     Ok(())
 }
 
+fn wait_until_writable(cluster: &Cluster, port: u16) -> Result<()> {
+    wait_for("it serves again", TIMEOUT, || {
+        ensure!(!refuses_writes(cluster, port)?, "it is read-only");
+        Ok(())
+    })
+}
+
 fn refuses_writes(cluster: &Cluster, port: u16) -> Result<bool> {
     let reply = cluster.server_at(port)?.command(&["SET", "group:0", "value"])?;
     Ok(reply.error().is_some_and(|e| e.starts_with("READONLY")))
@@ -246,11 +253,35 @@ fn a_parked_master_can_be_released_but_not_removed() {
         let reply = cluster.node(0)?.command(&["SENTINEL", "REMOVE", GROUP])?;
         let error = reply.error().context("it was removed")?.to_owned();
         ensure!(error.contains("sentinelctl why"), "{error}");
-        apply_remedy(cluster, "data-park=no")?;
-        wait_for("it serves again", TIMEOUT, || {
-            ensure!(!refuses_writes(cluster, old)?, "it is read-only");
+        apply_remedy(cluster, "data-grace=1")?;
+        wait_until_writable(cluster, old)
+    });
+}
+
+/// The master's snapshot has all that the sentinels saw, so it would not be parked by default.
+#[test]
+fn turning_the_option_off_releases_a_master_that_only_it_parks() {
+    let name = "turning_the_option_off_releases_a_master_that_only_it_parks";
+    scenario(name, parking(600_000), |cluster| {
+        cluster.wait_ready()?;
+        let old = cluster.master_port()?;
+        write(cluster, old, "group", KEYS)?;
+        for replica in cluster.ports_except(old) {
+            wait_keys(cluster, replica, KEYS)?;
+        }
+        cluster.wait_recorded()?;
+        for replica in cluster.ports_except(old) {
+            kill(cluster, replica)?;
+        }
+        let master = cluster.server_at_mut(old)?;
+        ensure!(master.command(&["SHUTDOWN", "SAVE"]).is_err(), "it still runs");
+        wait_for("it has ended", TIMEOUT, || {
+            ensure!(!master.is_running(), "it still runs");
             Ok(())
-        })
+        })?;
+        master.restart()?;
+        apply_remedy(cluster, "data-park=no")?;
+        wait_until_writable(cluster, old)
     });
 }
 
