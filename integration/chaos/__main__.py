@@ -91,14 +91,17 @@ def main() -> int:
     totals: dict[str, Counter[str]] = {mode: Counter() for mode in args.modes}
     shards = []
     mix = [args.mix[index % len(args.mix)] for index in range(args.shards)]
-    for mode in totals:
-        for index, numbers in enumerate(deal(args.faults, mix)):
-            directory = root / f"{mode}-{index}"
-            job = vars(args) | {"mode": mode, "numbers": numbers, "conditions": mix[index]}
-            shards.append((mode, directory, start(directory, job)))
-    while not wait_for(lambda: all(process.poll() is not None for _, _, process in shards), 60):
-        done = sum(path.read_text().count("\n") for path in root.glob("*/outcomes.jsonl"))
-        print(f"{done} of {args.faults * len(totals)} faults done", flush=True)
+    # With more than one mode per core, servers wait for a core longer than the timeout of 1 s, and fail without a fault.
+    modes, cores = list(totals), len(os.sched_getaffinity(0))
+    for first in range(0, len(modes), cores):
+        for mode in modes[first : first + cores]:
+            for index, numbers in enumerate(deal(args.faults, mix)):
+                directory = root / f"{mode}-{index}"
+                job = vars(args) | {"mode": mode, "numbers": numbers, "conditions": mix[index]}
+                shards.append((mode, directory, start(directory, job)))
+        while not wait_for(lambda: all(process.poll() is not None for _, _, process in shards), 60):
+            done = sum(path.read_text().count("\n") for path in root.glob("*/outcomes.jsonl"))
+            print(f"{done} of {args.faults * len(totals)} faults done", flush=True)
     failures = []
     for mode, directory, process in shards:
         if process.returncode:

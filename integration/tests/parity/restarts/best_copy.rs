@@ -137,6 +137,8 @@ mod needs_root {
         let plans = [
             (Persistence::AofEverysec, Exit::Kill),
             (Persistence::None, Exit::Stall),
+            // This replica first saves as it stops.
+            (Persistence::Snapshots, Exit::Stop),
         ]
         .map(|(persistence, exit)| {
             let events = [(0, away(exit, 1, 9_000)), (100, emptied)];
@@ -203,8 +205,12 @@ mod needs_root {
         ];
         let mut plan = default_plan(Persistence::AofAlways, &[Replica::Current; 2], &events);
         plan.priorities[2] = 0;
+        let gives_snapshots = !redis::is_redis_6(&redis::program()?)?;
         run_all(&[plan], |result| {
             let outcomes = &result.set_aside;
+            if !gives_snapshots {
+                return outcomes.keys().any(|name| name.ends_with("(old-server)"));
+            }
             outcomes.get("In a copy") > Some(&20)
                 && outcomes.iter().all(|(name, count)| {
                     // The emptied master's few writes get no snapshot while the other replica gives one.

@@ -424,12 +424,9 @@ pub(crate) fn awaits_lost_data(view: &GroupView<'_>) -> bool {
         let lacked = view.chain.excess(position, &view.position(master)?, false);
         lacked.map(|lacked| lacked.bytes > 0)
     };
-    // A master that has loaded data suggests that its replicas are persistent too.
+    // A replica that was never seen to save may have saved as it stopped, or have the snapshot of its last full sync.
     let would_win = |server: &HostPort, record: &Record| match is_empty {
-        true => {
-            view.end(master).is_none_or(|end| end.empty_at.is_none())
-                && (view.persists(server) || view.may_be_running(server))
-        }
+        true => view.end(master).is_none_or(|end| end.empty_at.is_none()),
         false => match survivor_position(view, server).filter(|_| record.in_sync) {
             Some(at) => is_ahead(&at).unwrap_or_else(|| beats_loaded_data(view, &at)),
             None => last_reached(view, server, record).and_then(|at| is_ahead(&at)) == Some(true),

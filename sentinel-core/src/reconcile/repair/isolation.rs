@@ -114,7 +114,10 @@ pub(super) fn pause(cx: &mut Context<'_>, server: &HostPort) {
 /// Whether the restarted master takes writes that a failover would discard: one under data rule 1, or the one that is open.
 fn is_about_to_be_replaced(cx: &Context<'_>) -> bool {
     let view = cx.view();
-    let goes_ahead = |plan: &Plan| matches!(&plan.phase, Phase::Chosen { replica } if plan.cause.is_requested() || !has_all_of(&view, replica));
+    let goes_ahead = |plan: &Plan| match &plan.phase {
+        Phase::Chosen { replica } => plan.cause.is_requested() || !has_all_of(&view, replica),
+        _ => false,
+    };
     cx.node.has_majority
         && !cx.node.tilt.is_on()
         && view.is_master(&cx.group.address)
