@@ -253,13 +253,22 @@ fn a_copy_of_an_emptied_server_has_no_data_even_after_that_server_has_rejoined()
 }
 
 #[test]
+fn an_emptied_master_waits_for_replicas_that_were_never_seen_to_save() {
+    let mut world = World::new();
+    world.kill(ONE).kill(TWO);
+    world.see(MASTER, &[RESTARTED, NO_HISTORY, "keys:0"]);
+    assert_eq!(verdict(&world.view()), Some(Verdict::Park));
+    Arc::make_mut(&mut world.group.lineage).held_ms = 30_000;
+    assert_eq!(verdict(&world.view()), Some(Verdict::Keep));
+}
+
+/// The replicas were last seen empty, so the master does not wait for them.
+#[test]
 fn lost_data_wins_within_the_grace_and_is_protected_later() {
     let mut world = World::new();
-    world
-        .kill(ONE)
-        .kill(TWO)
-        .see(MASTER, &[RESTARTED, NO_HISTORY, "keys:0"])
-        .record();
+    world.see(ONE, &["keys:0"]).kill(ONE);
+    world.see(TWO, &["keys:0"]).kill(TWO);
+    world.see(MASTER, &[RESTARTED, NO_HISTORY, "keys:0"]).record();
     world.see(ONE, &[CUT_OFF]);
     assert_eq!(verdict(&world.view()), Some(Verdict::Stale));
     world.now = world.now.plus(30_000);
