@@ -133,11 +133,12 @@ soak: deps ## The real-process tests with their full repetitions, one at a time,
 	@tools/install-deps.sh sentinel openssl tools network clients browser
 	@tools/install-servers
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture
-	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture --ignored stops:: total_outage:: dual_channel_ over_a_slow_link_
+	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture --ignored stops:: total_outage:: dual_channel_ proxy_applications::
 
-proxy-test: deps ## Compare the proxy with Redis itself, in 2,000 generated sessions on each server version
+proxy-test: deps ## Compare the proxy with Redis itself, in 2,000 generated sessions on each server version; switch over under busy applications
+	@tools/install-deps.sh openssl tools clients
 	@tools/install-servers
-	$(CARGO) test --workspace --tests -- --ignored --nocapture --test-threads=1 proxy_errors:: proxy_differential::
+	$(CARGO) test --workspace --tests -- --ignored --nocapture --test-threads=1 proxy_errors:: proxy_differential:: proxy_applications::needs_python::needs_node::under_
 
 servers-test: deps ## Load the directives of newer servers; fail over with Kvrocks, and with Redis 6.0 if REDIS_6_0 is the path of its redis-server
 	@tools/install-servers

@@ -327,11 +327,13 @@ mod needs_python {
         use super::*;
 
         #[test]
+        #[ignore = "keeps two cores busy for minutes; make proxy-test runs it"]
         fn under_async() -> Result<()> {
             run("async", "none", runs(3, 20))
         }
 
         #[test]
+        #[ignore = "keeps two cores busy for minutes; make proxy-test runs it"]
         fn under_sync() -> Result<()> {
             run("sync", "none", runs(3, 20))
         }
