@@ -21,6 +21,7 @@ mod refresh;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use sentinel_proto::info::ReportedRole;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
@@ -469,7 +470,14 @@ impl GroupObservations {
     /// Stores a monitor's facts. Returns whether they changed significantly.
     fn take_facts(&mut self, facts: Arc<InstanceFacts>) -> bool {
         let before = self.instances.insert(Arc::clone(&facts));
-        let repeats = before.is_some_and(|before| facts.is_same_as(&before));
+        // A replaced master's first report after the switch may show nothing new, but it is what allows the pause.
+        let is_master_since_switch = |facts: &InstanceFacts| {
+            let snapshot = facts.snapshot.as_deref();
+            snapshot.is_some_and(|own| own.role == ReportedRole::Master && own.at >= self.config_since)
+        };
+        let repeats = before.is_some_and(|before| {
+            facts.is_same_as(&before) && is_master_since_switch(&facts) == is_master_since_switch(&before)
+        });
         if !repeats {
             self.evaluation.invalidate();
         }

@@ -61,6 +61,7 @@ impl MonitorCore {
     /// Takes one input at `now`.
     pub fn step(&mut self, now: MonoTime, input: MonitorInput, effects: &mut Vec<MonitorEffect>) {
         let is_timer = matches!(input, MonitorInput::Timer);
+        let is_info = matches!(input, MonitorInput::Info(_) | MonitorInput::FullInfo(_));
         let before = self
             .reports
             .may_change_facts(&self.server, &input)
@@ -90,6 +91,7 @@ impl MonitorCore {
         self.reports.announce_role(&self.server, now, effects);
         self.reports.addresses.request_lookups(effects);
         let change = match before {
+            _ if is_info && std::mem::take(&mut self.publication.awaits_info) => Change::Significant,
             Some(before) => Change::between(&before, self.facts()),
             None if evidence != self.facts().evidence() => Change::Significant,
             None if progress != self.facts().progress() => Change::Progress,
@@ -188,6 +190,7 @@ impl MonitorCore {
             self.link.reconnect_soon(now);
         }
         if is_switched {
+            self.publication.awaits_info = true;
             self.server.reset_evidence(now);
             self.link.reset_evidence(now);
             self.silence.restart(now);

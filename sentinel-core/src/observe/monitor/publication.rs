@@ -33,6 +33,9 @@ pub(super) struct Publication {
     unpublished: Change,
     /// The last publication was routine.
     pub(super) was_routine: bool,
+    /// No `INFO` has arrived since the master changed. The next one is significant even if it shows nothing new: a replaced master
+    /// is paused and demoted only on a report from after the switch.
+    pub(super) awaits_info: bool,
 }
 
 impl Publication {
@@ -42,6 +45,7 @@ impl Publication {
             at: now,
             unpublished: Change::None,
             was_routine: false,
+            awaits_info: false,
         }
     }
 

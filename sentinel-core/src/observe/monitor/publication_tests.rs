@@ -113,3 +113,17 @@ fn with_many_groups_a_suspicion_opens_no_command_connection() {
     assert!(expects(ProbeLevel::Suspect, false) && expects(ProbeLevel::Agreed, true));
     assert!(!expects(ProbeLevel::Suspect, true) && !expects(ProbeLevel::Calm, false));
 }
+
+#[test]
+fn the_first_info_after_a_switch_is_published_at_once() {
+    let mut replica = Listener::at_rest();
+    let mut assignment = replica.core.assignment().clone();
+    assignment.config_epoch += 1;
+    replica.give(MonitorInput::Assigned(assignment));
+    for expected in [Some(MonitorEffect::Changed), None] {
+        replica.now = replica.now.plus(1);
+        let info = "role:slave\nmaster_host:127.0.0.1\nmaster_port:6380\nmaster_link_status:up\n";
+        let told = replica.give(MonitorInput::Info(Box::new(InstanceReport::parse(info))));
+        assert_eq!(told, expected);
+    }
+}
