@@ -183,11 +183,11 @@ mod needs_root {
             ];
             default_plan(Persistence::Snapshots, &[Replica::Current], &events)
         });
-        // Redis 6.2 loads no offset, so its master stays.
+        // Redis 6.2 loads no offset, so its master stays, unless the replica was seen to outlive it.
         let has_offsets = !redis::is_redis_6(&redis::program()?)?;
         run_all(&plans, |result| match has_offsets {
             true => result.master == 1 && !result.has_writes_between(24_000, 29_000),
-            false => result.master == 0,
+            false => result.master == 0 || result.keeps_writes_between(3_000, 20_000),
         })
     }
 

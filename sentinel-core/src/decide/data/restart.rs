@@ -218,7 +218,12 @@ fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bo
     match view.start(master) {
         Some(Start::Empty) => view.has_data(server) && !was_emptied_later(),
         Some(Start::PossiblyEmpty) => {
-            survivor.is_some() || stayed_in_sync(view, server) || is_recorded_in_sync(view, server)
+            // A replica that stopped together with the master may have restarted too.
+            let was_in_sync = view.has_data(server) && view.record(server).is_some_and(|r| r.in_sync);
+            survivor.is_some()
+                || stayed_in_sync(view, server)
+                || is_recorded_in_sync(view, server)
+                || was_in_sync
         }
         _ if has_foreign_data(view, master) => has_history,
         _ => match survivor {
