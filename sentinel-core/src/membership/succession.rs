@@ -248,10 +248,16 @@ fn is_supported_by_majority(known: &Knowledge, now: MonoTime) -> bool {
     supporters.saturating_mul(2) > seats.len() || known.mutants.has(Mutant::RecoverAlone)
 }
 
-/// Gives a newcomer the seat of an absent sentinel with its `myid` or address, or else a new one.
+/// Gives a newcomer the seat of an absent sentinel with its `myid` or address, or of the only one on its host, which has moved to
+/// another port. Any other gets a new seat.
 fn seat_newcomer<'a>(seats: &mut Vec<Seat<'a>>, newcomer: Seat<'a>) {
+    let shares_host = |seat: &Seat<'_>| seat.address.host == newcomer.address.host;
+    let has_moved = seats.iter().filter(|seat| shares_host(seat)).count() == 1;
     let free = seats.iter_mut().filter(|seat| {
-        seat.holder.is_none() && (seat.myid == newcomer.myid || seat.address == newcomer.address)
+        seat.holder.is_none()
+            && (seat.myid == newcomer.myid
+                || seat.address == newcomer.address
+                || has_moved && shares_host(seat))
     });
     match free.max_by_key(|seat| seat.myid == newcomer.myid) {
         Some(seat) => *seat = newcomer,

@@ -411,6 +411,12 @@ impl Site {
         Ok(std::fs::write(self.sentinel_file(sentinel), text)?)
     }
 
+    /// Takes effect when the sentinel's file is written again.
+    pub fn set_sentinel_port(&mut self, sentinel: usize, port: u16) -> Result<()> {
+        (self.template.sentinel_port, self.sentinels[sentinel].port) = (port, port);
+        self.publish_names()
+    }
+
     pub fn add_line(&self, sentinel: usize, line: &str) -> Result<()> {
         let file = self.sentinel_file(sentinel);
         Ok(std::fs::write(

@@ -102,6 +102,31 @@ mod needs_root {
         )
     }
 
+    /// The last two move before the first is a voter again, so three dead voters face three newcomers.
+    #[test]
+    fn sentinels_that_move_to_another_port_in_haste_recover() -> Result<()> {
+        let setup = Setup {
+            has_volumes: false,
+            has_peer_lines: true,
+            ..PLAIN
+        };
+        running(setup, |case| {
+            let raft_leader = case.raft_leader()?;
+            let [first, second] = [1, 2].map(|step| (raft_leader + step) % 3);
+            case.site.set_sentinel_port(first, SENTINEL_PORT + 1)?;
+            case.apply(&Step::RestartSentinels(vec![first]))?;
+            wait_for_every(Duration::from_millis(20), "it has the log", TIMEOUT, || {
+                case.site.deployment.check_enabled_on(&[first], GROUP)
+            })?;
+            for sentinel in [raft_leader, second] {
+                case.site.set_sentinel_port(sentinel, SENTINEL_PORT + 1)?;
+            }
+            case.apply(&Step::RestartSentinels(vec![raft_leader, second]))?;
+            case.await_ready()?;
+            case.fail_over().map(drop)
+        })
+    }
+
     #[test]
     fn a_learner_and_the_raft_leader_fail_over() -> Result<()> {
         fails_over_with_a_learner(false)

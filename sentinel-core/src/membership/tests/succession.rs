@@ -6,6 +6,14 @@ use super::*;
 
 /// Whether node 5 recovers without nodes 3 and 4, when only node 1 supports it.
 fn recovers(supporter: Member, old_voters: Option<&[u64]>, voters: &[u64]) -> bool {
+    recovers_with([supporter, member(3), member(4)], old_voters, voters)
+}
+
+fn recovers_with(
+    [supporter, third, fourth]: [Member; 3],
+    old_voters: Option<&[u64]>,
+    voters: &[u64],
+) -> bool {
     let ids = |nodes: &[u64]| nodes.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
     let mut raft = Node::leading(&[3, 4]).core.raft().clone();
     let statement = Statement {
@@ -14,7 +22,7 @@ fn recovers(supporter: Member, old_voters: Option<&[u64]>, voters: &[u64]) -> bo
     };
     let state = Arc::make_mut(&mut raft.state);
     state.log_version = LOG_VERSION;
-    state.members.insert(NodeId(1), supporter);
+    (state.members).extend([(NodeId(1), supporter), (NodeId(3), third), (NodeId(4), fourth)]);
     (raft.leads, raft.raft_leader, raft.enable_in_log) = (false, None, true);
     (raft.config.old, raft.config.new) = (old_voters.map(ids), ids(voters));
     raft.config.learners = &ids(&[1]) - &ids(voters);
@@ -67,6 +75,18 @@ fn a_voter_or_an_additional_learner_takes_no_other_seat() {
     assert!(!recovers(member(1), None, &[3, 4, 5]));
     for voter in replacements_of_node_4() {
         assert!(!recovers(voter, None, &[1, 3, 4, 5]));
+    }
+}
+
+#[test]
+fn a_newcomer_takes_the_seat_of_the_only_sentinel_on_its_host() {
+    let on_host = |host: &str, n: u8| Member {
+        address: HostPort::new(host, 26_380 + u16::from(n)),
+        ..member(n)
+    };
+    for (newcomer, third, expected) in [("a", "b", true), ("c", "b", false), ("a", "a", false)] {
+        let members = [(1, newcomer), (3, third), (4, "a")].map(|(n, host)| on_host(host, n));
+        assert_eq!(recovers_with(members, None, &[3, 4, 5]), expected);
     }
 }
 
