@@ -416,7 +416,6 @@ pub(crate) fn seeks_master(view: &GroupView<'_>, replica: &HostPort) -> bool {
 /// meanwhile. Without a sync delay, that replica would copy the master instead.
 pub(crate) fn awaits_lost_data(view: &GroupView<'_>) -> bool {
     let master = &view.group.address;
-    let is_empty = matches!(view.start(master), Some(Start::Empty | Start::PossiblyEmpty));
     let has_data = |server: &HostPort, record: &Record| {
         // A server that is still loading may show no keys yet.
         let last = view.last_snapshot(server).filter(|last| !last.is_loading);
@@ -430,9 +429,10 @@ pub(crate) fn awaits_lost_data(view: &GroupView<'_>) -> bool {
         lacked.map(|lacked| lacked.bytes > 0)
     };
     // A replica that was never seen to save may have saved as it stopped, or have the snapshot of its last full sync.
-    let would_win = |server: &HostPort, record: &Record| match is_empty {
-        true => view.end(master).is_none_or(|end| end.empty_at.is_none()),
-        false => match survivor_position(view, server).filter(|_| record.in_sync) {
+    let would_win = |server: &HostPort, record: &Record| match view.start(master) {
+        Some(Start::Empty) => view.end(master).is_none_or(|end| end.empty_at.is_none()),
+        Some(Start::PossiblyEmpty) => record.in_sync,
+        _ => match survivor_position(view, server).filter(|_| record.in_sync) {
             Some(at) => is_ahead(&at).unwrap_or_else(|| beats_loaded_data(view, &at)),
             None => last_reached(view, server, record).and_then(|at| is_ahead(&at)) == Some(true),
         },

@@ -98,7 +98,7 @@ pub struct ServerSnapshot {
 /// What a process loaded when it started. A server without keys may have loaded data: queues drain, and keys expire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// Nothing, or an unfinished AOF.
+    /// Nothing, an unfinished AOF, or on Redis 6.2 a small part of its predecessor's keys at most.
     Empty,
     /// Clients wrote to it before the first `INFO`, and nothing shows that it loaded anything.
     PossiblyEmpty,
@@ -145,6 +145,8 @@ pub struct Memory {
     has_outdated_aof: bool,
     /// A process that loaded its predecessor's AOF, and shows no base file, has replayed at least this many changes.
     pub(crate) min_replayed: u64,
+    /// The last key count of its predecessor.
+    predecessor_keys: u64,
     /// When the previous process at this address last answered.
     pub(crate) predecessor_seen: Option<MonoTime>,
     pub(crate) predecessor_had_backlog: Option<bool>,
@@ -183,6 +185,7 @@ impl Memory {
         };
         Self {
             min_replayed,
+            predecessor_keys: predecessor.keys.unwrap_or(0),
             has_outdated_aof: predecessor.has_unfinished_aof
                 || predecessor.memory.start.is_none() && predecessor.memory.has_outdated_aof,
             predecessor_seen: Some(seen),
@@ -224,7 +227,11 @@ impl Start {
             // The AOF was empty at the start or, without an AOF, the writes since the last save could account for every key.
             _ if has_no_base => Self::PossiblyEmpty,
             _ if !has_aof && info.keys > Some(0) && info.rdb_changes_since_last_save >= info.keys => {
-                Self::PossiblyEmpty
+                // Each deletion is a change, so it cannot have loaded even half of its predecessor's keys.
+                match info.rdb_changes_since_last_save < Some(memory.predecessor_keys / 4) {
+                    true => Self::Empty,
+                    false => Self::PossiblyEmpty,
+                }
             }
             _ => Self::WithData,
         }

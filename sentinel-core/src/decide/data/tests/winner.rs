@@ -473,6 +473,27 @@ fn a_master_whose_keys_may_all_be_new_loses_to_a_replica_that_the_log_has_in_syn
     }
 }
 
+/// The master had 10 keys or 1,000, and has 1 after 10 writes.
+#[test]
+fn such_a_master_waits_only_for_a_stopped_replica_that_then_replaces_it() {
+    for (keys, is_in_sync, is_replaced) in [(10, true, true), (10, false, false), (1_000, false, true)] {
+        let mut world = World::new();
+        world.see(MASTER, &[&format!("keys:{keys}")]).kill(ONE).kill(TWO);
+        let lineage = Arc::make_mut(&mut world.group.lineage);
+        for replica in [ONE, TWO] {
+            lineage.servers.get_mut(&at(replica)).unwrap().in_sync = is_in_sync;
+        }
+        let expected = |verdict| Some(if is_replaced { verdict } else { Verdict::Keep });
+        world.see(
+            MASTER,
+            &[RESTARTED, NO_HISTORY, "rdb_last_load_keys_loaded: keys:1"],
+        );
+        assert_eq!(verdict(&world.view()), expected(Verdict::Park), "{keys}");
+        world.replica_restarts(ONE, &[OLD_SNAPSHOT]);
+        assert_eq!(verdict(&world.view()), expected(Verdict::Stale), "{keys}");
+    }
+}
+
 #[test]
 fn a_clock_step_does_not_make_a_restarted_server_unrelated() {
     for (fields, expected) in [
