@@ -79,7 +79,9 @@ fn one_failover(world: &mut Deployment, stage: usize, nodes: &[usize]) -> Result
     let last = if stage < MAJORITY_STAGE {
         wait_stable_master(world, nodes)?
     } else {
-        world.wait_replica(old, new, RECOVERY_TIMEOUT)?;
+        world
+            .wait_replica(old, new, RECOVERY_TIMEOUT)
+            .with_context(|| String::from_iter(nodes.iter().map(|node| world.nodes[*node].tails(12))))?;
         new
     };
     let executed = selection_count(world) - before;
