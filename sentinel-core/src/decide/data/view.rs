@@ -258,7 +258,14 @@ impl<'a> GroupView<'a> {
             && snapshot.memory.linked_at.is_none()
             && self.record(server).is_some_and(|r| r.has_aof && !r.persists)
             && !self.end(server).is_some_and(|end| end.left_whole_aof);
-        is_outdated.then_some(Start::Empty).or(snapshot.memory.start)
+        let had_no_file = snapshot.memory.start == Some(Start::PossiblyEmpty)
+            && *server == self.group.address
+            && self.has_restarted(server)
+            && self.settings.is_some_and(|settings| settings.keeps_nothing)
+            && self.record(server).is_some_and(|r| !r.persists);
+        (is_outdated || had_no_file)
+            .then_some(Start::Empty)
+            .or(snapshot.memory.start)
     }
 
     /// What this sentinel saw of the end of the master process that is recorded at an address.

@@ -11,6 +11,8 @@ const SAFE_SYNC_DELAY_S: u64 = 3;
 pub struct MasterSettings {
     /// It syncs its AOF before each reply, so a power loss discards no acknowledged write.
     pub(crate) syncs_every_write: bool,
+    /// It has neither save points nor an AOF, so it does not save as it stops.
+    pub(crate) keeps_nothing: bool,
     /// It keeps a replica waiting before a full sync.
     pub(crate) delays_full_syncs: bool,
     /// It lets the sentinels send `CLIENT PAUSE WRITE`.
@@ -34,6 +36,7 @@ impl MasterSettings {
             syncs_every_write: master.has_config("appendonly", "yes")
                 && master.has_config("appendfsync", "always")
                 && !master.has_config("no-appendfsync-on-rewrite", "yes"),
+            keeps_nothing: master.keeps_nothing(),
             delays_full_syncs: master.has_config("repl-diskless-sync", "yes")
                 && master.number("repl-diskless-sync-delay") >= Some(SAFE_SYNC_DELAY_S)
                 && master.number("repl-diskless-sync-max-replicas").unwrap_or(0) == 0,

@@ -17,6 +17,7 @@ const BEHIND: &str = "master_repl_offset:1000";
 const OLD_SNAPSHOT: &str = "rdb_last_load_keys_loaded: rdb_changes_since_last_save:0";
 const SETTINGS: MasterSettings = MasterSettings {
     syncs_every_write: false,
+    keeps_nothing: false,
     delays_full_syncs: false,
     can_pause: true,
     fences_scripts: true,
@@ -470,6 +471,29 @@ fn a_master_whose_keys_may_all_be_new_loses_to_a_replica_that_the_log_has_in_syn
             &["master_link_down_since_seconds:3"],
         );
         assert_eq!(verdict, Some(expected));
+    }
+}
+
+#[test]
+fn such_a_master_loses_to_any_replica_if_it_never_saves() {
+    let mut world = World::new();
+    let lineage = Arc::make_mut(&mut world.group.lineage);
+    for replica in [ONE, TWO] {
+        lineage.servers.get_mut(&at(replica)).unwrap().in_sync = false;
+    }
+    world.judge(
+        &["rdb_last_load_keys_loaded: keys:1"],
+        &[BEHIND, "master_link_down_since_seconds:60"],
+    );
+    for (keeps_nothing, expected) in [(false, Verdict::Keep), (true, Verdict::Stale)] {
+        let settings = MasterSettings {
+            keeps_nothing,
+            ..SETTINGS
+        };
+        assert_eq!(
+            verdict(&world.view().with_settings(Some(settings))),
+            Some(expected)
+        );
     }
 }
 
