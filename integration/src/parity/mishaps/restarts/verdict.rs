@@ -191,11 +191,13 @@ pub enum Limit {
     LoneSuccessor,
     /// Servers that have all restarted without an offset cannot be compared.
     NoOffsets,
+    /// Once clients have written to its few keys, a Redis 6.2 master looks the same whether or not it saved as it ended.
+    UnknownLoad,
 }
 
 impl Limit {
     /// Every limit.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::EarlyFailover,
         Self::RestartedMaster,
         Self::ImmediateSync,
@@ -203,6 +205,7 @@ impl Limit {
         Self::LastCopy,
         Self::LoneSuccessor,
         Self::NoOffsets,
+        Self::UnknownLoad,
     ];
 
     /// The limit, if any, under which the write of this time may be destroyed.
@@ -264,6 +267,7 @@ impl fmt::Display for Limit {
             Self::LastCopy => "A retried crash leaves one copy without an AOF, and that server failed too",
             Self::LoneSuccessor => "A restarted master's successor fails before its first full sync",
             Self::NoOffsets => "The master and every server with the write restarted without an offset",
+            Self::UnknownLoad => "Redis 6.2 does not report what it loaded, and no replica was in sync",
         })
     }
 }
@@ -279,7 +283,8 @@ enum Verdict {
     Destroys(usize),
     /// Only Redis Sentinel kept everything unattended.
     NeedsOperator,
-    /// Replication had come further under Redis Sentinel before either side had acted. The pair shows nothing.
+    /// Replication had come further under Redis Sentinel before either side had acted, or a crashing request first struck another
+    /// server. The pair shows nothing.
     Incomparable,
 }
 
@@ -306,8 +311,15 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
     // A power cut closes no port, so the replicas cannot be parked, and the restarted master's first write is no decision.
     let is_undecided =
         |write: &LostWrite| plan.has_power_cut() && ours.history.follows_a_start(write.decided);
+    let is_load_unknown = |write: &LostWrite| {
+        (plan.has_redis_6 && plan.persistence == Persistence::Snapshots && !plan.has_boot_role)
+            && (plan.replicas.iter()).all(|replica| matches!(replica, Replica::Unlinked))
+            && ours.master == 0
+            && ours.history.follows_a_start(write.decided)
+    };
     let limit_of = |write: &LostWrite| match !has_offsets && ours.was_incomparable(write) {
         true => Some(Limit::NoOffsets),
+        false if is_load_unknown(write) => Some(Limit::UnknownLoad),
         false => (was_copied && (write.is_on_a_fork || is_undecided(write))).then_some(Limit::ImmediateSync),
     };
     let confirmed: Vec<Option<Limit>> = ours.wrongly_lost.iter().map(limit_of).collect();
@@ -328,6 +340,7 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
         return match is_before_snapshot && ours.destroyed().all(|at| at > EARLIEST_SYNC_MS)
             || is_lag
             || syncs.any(|(ours, stock)| ours < stock)
+            || ours.history.crashed.first() != stock.history.crashed.first()
         {
             true => Verdict::Incomparable,
             false => Verdict::Destroys(unexplained),
@@ -394,10 +407,12 @@ impl Comparison {
     pub fn details(&self) -> String {
         let describe = |(ours, stock, verdict): &(RunResult, RunResult, Verdict)| {
             format!(
-                "\n{verdict:?}: destroyed from {:?} to {:?} ms; first wrongly lost: {:?}; {}\nours in {}, Redis Sentinel in {}",
+                "\n{verdict:?}: destroyed from {:?} to {:?} ms; first wrongly lost: {:?}; crashed: {:?} and {:?}; {}\nours in {}, Redis Sentinel in {}",
                 ours.destroyed().next(),
                 ours.destroyed().last(),
                 ours.wrongly_lost.first(),
+                ours.history.crashed,
+                stock.history.crashed,
                 ours.trouble.as_deref().unwrap_or("the group recovered"),
                 ours.folder.display(),
                 stock.folder.display()
