@@ -218,8 +218,13 @@ fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bo
     match view.start(master) {
         Some(Start::Empty) => view.has_data(server) && !was_emptied_later(),
         Some(Start::PossiblyEmpty) => {
-            // A replica that stopped together with the master may have restarted too.
-            let was_in_sync = view.has_data(server) && view.record(server).is_some_and(|r| r.in_sync);
+            // A replica that stopped together with the master may have restarted too, perhaps from an old snapshot.
+            let is_current = match view.position(server).zip(last_seen_of_master(view)) {
+                Some((own, last)) => is_within_lag_limit(view, &own, last),
+                None => view.snapshot(server).is_some_and(|own| own.has_aof),
+            };
+            let was_in_sync =
+                is_current && view.has_data(server) && view.record(server).is_some_and(|r| r.in_sync);
             survivor.is_some()
                 || stayed_in_sync(view, server)
                 || is_recorded_in_sync(view, server)

@@ -497,6 +497,18 @@ fn such_a_master_loses_to_any_replica_if_it_never_saves() {
     }
 }
 
+#[test]
+fn such_a_master_beats_a_replica_that_restarted_from_an_old_snapshot() {
+    let mut world = World::new();
+    world.see(MASTER, &["master_repl_offset:9000000"]).kill(TWO);
+    world.replica_restarts(ONE, &[OLD_SNAPSHOT, BEHIND]);
+    world.see(
+        MASTER,
+        &[RESTARTED, NO_HISTORY, "rdb_last_load_keys_loaded: keys:1"],
+    );
+    assert_ne!(verdict(&world.view()), Some(Verdict::Stale));
+}
+
 /// The master had 10 keys or 1,000, and has 1 after 10 writes.
 #[test]
 fn such_a_master_waits_only_for_a_stopped_replica_that_then_replaces_it() {
