@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::http::get_json;
 use integration::harness::redis::Access;
 use integration::harness::resp::Client;
 use integration::harness::sentinel::GROUP;
@@ -333,6 +334,11 @@ fn new_credentials_reconnect_and_a_wrong_password_causes_no_failover() {
                     node.index()
                 );
             }
+            wait_for("why names the login", TIMEOUT, || {
+                let why = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
+                ensure!(why["obstacle"]["reason"] == "login-refused", "{why}");
+                Ok(())
+            })?;
             set_login(cluster, &user, "rotated")?;
             wait_for("the links are back", TIMEOUT, || {
                 let shown = flags(cluster, 0)?;

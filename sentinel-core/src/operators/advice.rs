@@ -53,6 +53,7 @@ impl Obstacle {
             Self::NoRaftLeader => "no-raft-leader",
             Self::Infrastructure(_) => "infrastructure",
             Self::TooFewSentinels { .. } => "too-few-sentinels",
+            Self::LoginRefused => "login-refused",
             Self::NoReplica | Self::MisnamedReplicas(_) => "no-replica",
             Self::NoneProven(_) => "sync-unproven",
             Self::Delayed(delay) => match delay {
@@ -87,6 +88,7 @@ impl Obstacle {
                 present,
                 odown_quorum,
             } => format!("only {present} of its sentinels are reachable, and the quorum is {odown_quorum}"),
+            Self::LoginRefused => "its servers refuse this sentinel's login".to_owned(),
             Self::NoReplica => "it has no replica".to_owned(),
             Self::MisnamedReplicas(address) => {
                 format!("it lists its replicas as {address}, which is not their address")
@@ -116,6 +118,9 @@ impl Obstacle {
                 return format!(
                     "start the sentinels that 'sentinelctl members' shows as missing, or run 'sentinelctl set {master} quorum=N'"
                 );
+            }
+            Self::LoginRefused => {
+                "correct 'sentinel auth-user' and 'sentinel auth-pass'. The sentinel's log has the servers' answer"
             }
             Self::NoReplica => "add one: run REPLICAOF with the master's address on another server",
             Self::MisnamedReplicas(_) => "set replica-announce-ip on each replica to its own address",

@@ -60,6 +60,8 @@ pub enum Obstacle {
         /// The configured `quorum`.
         odown_quorum: u32,
     },
+    /// The master and all its known replicas refuse this sentinel's login, so it can neither find nor promote a replica.
+    LoginRefused,
     /// The log knows no replica.
     NoReplica,
     /// The log knows no replica, because the master lists them under this address.
@@ -201,6 +203,14 @@ impl GroupsCore {
             Stage::FailingOver => self.cannot_commit(),
             _ => self.first_obstacle(group, observations, subject, now, wall),
         };
+        let obstacle = obstacle.map(|obstacle| match obstacle {
+            Obstacle::NoReplica | Obstacle::Delayed(Delay::NoGoodReplica)
+                if is_locked_out(group, observations) =>
+            {
+                Obstacle::LoginRefused
+            }
+            other => other,
+        });
         let until_ms = obstacle
             .as_ref()
             .and_then(|o| self.remaining_ms(o, group, subject, (now, wall)));
@@ -411,6 +421,13 @@ fn is_failing(server: &InstanceFacts, now: MonoTime) -> bool {
         || server
             .silent_since
             .is_some_and(|since| now.ms_since(since) >= limit_ms)
+}
+
+fn is_locked_out(group: &Group, observations: &GroupObservations) -> bool {
+    let mut servers = group.replicas.keys().chain([&group.address]);
+    servers.all(|server| {
+        (observations.instances.get(server)).is_some_and(|facts| facts.class == EvidenceClass::Auth)
+    })
 }
 
 fn is_unlinked(replica: &InstanceFacts) -> bool {

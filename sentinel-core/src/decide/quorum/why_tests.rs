@@ -125,12 +125,16 @@ fn explaining_changes_no_state() {
     assert_eq!(world.core.explain(&nobody, world.now, WallTime(1)), None);
 }
 
+fn refuse_login(facts: &mut crate::model::instance::InstanceFacts) {
+    (facts.connected, facts.class) = (false, sentinel_proto::EvidenceClass::Auth);
+}
+
 /// Sets up the cause of an obstacle.
 type Cause = fn(&mut World);
 
 #[test]
 fn each_obstacle_is_named_before_the_master_dies() {
-    let cases: [(&str, Cause); 8] = [
+    let cases: [(&str, Cause); 10] = [
         ("lone", |w| w.amend(|s| s.membership = Arc::default())),
         ("not-settled", |w| {
             w.amend(|s| Arc::make_mut(&mut s.membership).enabled = Default::default())
@@ -160,6 +164,15 @@ fn each_obstacle_is_named_before_the_master_dies() {
         }),
         ("no-replica", |w| {
             w.amend(|s| Arc::make_mut(s.groups.get_mut(&name()).unwrap()).replicas.clear())
+        }),
+        ("login-refused", |w| {
+            w.amend(|s| Arc::make_mut(s.groups.get_mut(&name()).unwrap()).replicas.clear());
+            w.see(6379, refuse_login);
+        }),
+        ("login-refused", |w| {
+            for port in 6379..=6381 {
+                w.see(port, refuse_login);
+            }
         }),
         ("no-good-replica", |w| {
             w.see(6380, |f| f.priority = 0);
