@@ -38,8 +38,8 @@ pub struct StepState {
     /// The slot of the killed master, which later steps still treat as the master. Otherwise a step could hit the new master
     /// under the faster implementation only.
     pub(super) killed: Option<usize>,
-    /// Each timer runs until its sender is dropped.
-    timers: Vec<Sender<()>>,
+    /// The sentinels and the line of each timer, which runs until its sender is dropped.
+    timers: Vec<(Vec<usize>, &'static str, Sender<()>)>,
     /// Each of these sentinels is starved until its sender is dropped, or it is restarted.
     starved: BTreeMap<usize, Sender<()>>,
 }
@@ -94,7 +94,14 @@ impl Step {
                 let mut outside = (0..site.hosts.count()).filter(|host| !inside.contains(host));
                 outside.try_for_each(|other| inside.iter().try_for_each(|host| site.hosts.cut(*host, other)))
             }
-            Self::Change(change, rollout) => roll_out(site, state, *change, *rollout),
+            Self::Change(change, rollout) => {
+                roll_out(site, state, *change, *rollout)?;
+                // The scripts are written from the same template, so they get the new addresses and passwords too.
+                for (sentinels, line, _) in std::mem::take(&mut state.timers) {
+                    command(site, state, &sentinels, line, true);
+                }
+                Ok(())
+            }
             Self::OpenPorts => site.hosts.open_all(),
             Self::SecondDeployment => second_deployment(site, state).map(drop),
             Self::ReuseAddress(role) => reuse_address(site, state, roles[*role]),
@@ -312,13 +319,13 @@ fn starve(pid: Pid, period: Duration) -> Result<Sender<()>> {
 }
 
 /// Sends the `SENTINEL` subcommands in `line` to these sentinels. Errors are ignored, as in many scripts.
-fn command(site: &Site, state: &mut StepState, sentinels: &[usize], line: &str, on_timer: bool) {
+fn command(site: &Site, state: &mut StepState, sentinels: &[usize], line: &'static str, on_timer: bool) {
     let login = site.template.server_password.map_or_else(
         || "MYID".to_owned(),
         |password| format!("SET $m auth-pass {password}"),
     );
     let address = site.endpoint_of(&site.servers[site.master()]);
-    let line = line
+    let script = line
         .replace("$login", &login)
         .replace("$m", GROUP)
         .replace("$address", &address);
@@ -326,7 +333,7 @@ fn command(site: &Site, state: &mut StepState, sentinels: &[usize], line: &str, 
     let send = move |sentinel: &Placement| -> Result<()> {
         let connect = || sentinel.connect(Duration::from_secs(10));
         let mut client = wait_for("the sentinel listens", Duration::from_secs(1), connect)?;
-        line.split(';').try_for_each(|part| {
+        script.split(';').try_for_each(|part| {
             let words: Vec<&str> = ["SENTINEL"].into_iter().chain(part.split_whitespace()).collect();
             client.command(&words).map(drop)
         })
@@ -335,7 +342,7 @@ fn command(site: &Site, state: &mut StepState, sentinels: &[usize], line: &str, 
     send_all();
     if on_timer {
         let (stop, stopped) = channel();
-        state.timers.push(stop);
+        state.timers.push((sentinels.to_vec(), line, stop));
         std::thread::spawn(move || {
             while stopped.recv_timeout(TIMER) == Err(RecvTimeoutError::Timeout) {
                 send_all();

@@ -311,6 +311,7 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
     // A power cut closes no port, so the replicas cannot be parked, and the restarted master's first write is no decision.
     let is_undecided =
         |write: &LostWrite| plan.has_power_cut() && ours.history.follows_a_start(write.decided);
+    // Without a replica that is behind, a plan writes one key.
     let is_load_unknown = |write: &LostWrite| {
         (plan.has_redis_6 && plan.persistence == Persistence::Snapshots && !plan.has_boot_role)
             && (plan.replicas.iter()).all(|replica| matches!(replica, Replica::Unlinked))
