@@ -91,10 +91,10 @@ def main() -> int:
     totals: dict[str, Counter[str]] = {mode: Counter() for mode in args.modes}
     shards = []
     mix = [args.mix[index % len(args.mix)] for index in range(args.shards)]
-    # With more than one mode per core, servers wait for a core longer than the timeout of 1 s, and fail without a fault.
-    modes, cores = list(totals), len(os.sched_getaffinity(0))
-    for first in range(0, len(modes), cores):
-        for mode in modes[first : first + cores]:
+    # A mode needs two cores. With fewer, TLS handshakes outlast the timeout of 1 s, and servers fail without a fault.
+    modes, at_once = list(totals), max(1, len(os.sched_getaffinity(0)) // 2)
+    for first in range(0, len(modes), at_once):
+        for mode in modes[first : first + at_once]:
             for index, numbers in enumerate(deal(args.faults, mix)):
                 directory = root / f"{mode}-{index}"
                 job = vars(args) | {"mode": mode, "numbers": numbers, "conditions": mix[index]}
