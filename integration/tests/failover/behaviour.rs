@@ -336,7 +336,7 @@ fn new_credentials_reconnect_and_a_wrong_password_causes_no_failover() {
             }
             wait_for("why names the login", TIMEOUT, || {
                 let why = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
-                ensure!(why["obstacle"]["reason"] == "login-refused", "{why}");
+                ensure!(why["remarks"][0]["reason"] == "login-refused", "{why}");
                 Ok(())
             })?;
             set_login(cluster, &user, "rotated")?;

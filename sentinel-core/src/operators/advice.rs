@@ -120,7 +120,7 @@ impl Obstacle {
                 );
             }
             Self::LoginRefused => {
-                "correct 'sentinel auth-user' and 'sentinel auth-pass'. The sentinel's log has the servers' answer"
+                "correct 'sentinel auth-user' and 'sentinel auth-pass'. The sentinel's log has the server's answer"
             }
             Self::NoReplica => "add one: run REPLICAOF with the master's address on another server",
             Self::MisnamedReplicas(_) => "set replica-announce-ip on each replica to its own address",

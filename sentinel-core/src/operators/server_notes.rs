@@ -1,8 +1,10 @@
 //! Lists the server states that need an operator's attention but block no failover, such as a parked (read-only) master, or a
 //! protected or unrelated server. See `docs/DATA.md`.
 
+use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
+use super::why::Obstacle;
 use crate::commit::Group;
 use crate::decide::data::protection::{Overwrite, overwrite};
 use crate::decide::data::restart::awaits_lost_data;
@@ -42,6 +44,8 @@ enum NoteKind {
     RestartedMaster,
     /// This sentinel pauses the writes of the master, because both are cut off.
     Isolated,
+    /// The master refuses this sentinel's login, so it is not monitored.
+    LoginRefused,
     /// A replica that cannot connect to a running master.
     LinkDown,
     /// A replica that is not linked, while the master has begun this many full syncs in a row.
@@ -78,6 +82,10 @@ fn link_trouble(
     looping
         .map(NoteKind::SyncLoop)
         .or(is_down.then_some(NoteKind::LinkDown))
+}
+
+pub(super) fn refuses_login(observations: &GroupObservations, server: &HostPort) -> bool {
+    (observations.instances.get(server)).is_some_and(|facts| facts.class == EvidenceClass::Auth)
 }
 
 pub(super) fn server_notes(
@@ -139,6 +147,10 @@ pub(super) fn server_notes(
             None => NoteKind::ForeignMaster,
         },
     });
+    let refusing = refuses_login(observations, &group.address).then(|| ServerNote {
+        server: group.address.clone(),
+        kind: NoteKind::LoginRefused,
+    });
     let unlinked = group.replicas.keys().filter(|_| view.is_master(&group.address));
     let unlinked = unlinked.filter_map(|server| {
         Some(ServerNote {
@@ -149,6 +161,7 @@ pub(super) fn server_notes(
     isolated
         .into_iter()
         .chain(parked)
+        .chain(refusing)
         .chain(foreign)
         .chain(stuck)
         .chain(detached)
@@ -157,11 +170,11 @@ pub(super) fn server_notes(
 }
 
 impl ServerNote {
-    /// What `check` says about it. The write fence reports an isolated master itself.
+    /// What `check` says about it. It has findings of its own for an isolated master and a refused login.
     #[must_use]
     pub fn finding(&self, master: &MasterName) -> Option<Finding> {
         let why = "it takes no part in a failover, and may lack writes that the others have";
-        (!self.is_isolated())
+        (!matches!(self.kind, NoteKind::Isolated | NoteKind::LoginRefused))
             .then(|| Finding::new(self.name(), &self.server, self.text(), why, self.remedy(master)))
     }
 
@@ -179,6 +192,7 @@ impl ServerNote {
             NoteKind::Foreign | NoteKind::ForeignMaster | NoteKind::RestartedMaster => "foreign-instance",
             NoteKind::SecondMaster => SECOND_MASTER,
             NoteKind::Isolated => "isolated-master",
+            NoteKind::LoginRefused => "login-refused",
             NoteKind::LinkDown => "link-down",
             NoteKind::SyncLoop(_) => SYNC_LOOP,
         }
@@ -202,6 +216,7 @@ impl ServerNote {
                     "{server} has restarted since it was the master, and its data cannot be compared with the confirmed writes"
                 )
             }
+            NoteKind::LoginRefused => format!("{server} is not monitored: it refuses this sentinel's login"),
             NoteKind::LinkDown => format!("{server} cannot connect to the master"),
             NoteKind::SyncLoop(count) => format!(
                 "{server} repeats its full sync: the master has begun {count} in a row, because the writes during each overflow its client-output-buffer-limit"
@@ -248,6 +263,7 @@ impl ServerNote {
             NoteKind::RestartedMaster => {
                 "check that it has loaded its own files, and start it through boot-role".to_owned()
             }
+            NoteKind::LoginRefused => Obstacle::LoginRefused.remedy(master),
             NoteKind::LinkDown => "check its masterauth and masteruser, and its log".to_owned(),
             NoteKind::SyncLoop(_) => {
                 "raise the limit on all servers to hold the writes of one sync, for example CONFIG SET client-output-buffer-limit \"replica 1gb 0 0\"".to_owned()

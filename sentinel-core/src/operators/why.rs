@@ -14,7 +14,7 @@ use std::sync::Arc;
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
-use super::server_notes::{ServerNote, server_notes};
+use super::server_notes::{ServerNote, refuses_login, server_notes};
 use crate::commit::disabled::disabled_reason;
 use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
 use crate::decide::data::CrashDelay;
@@ -425,9 +425,7 @@ fn is_failing(server: &InstanceFacts, now: MonoTime) -> bool {
 
 fn is_locked_out(group: &Group, observations: &GroupObservations) -> bool {
     let mut servers = group.replicas.keys().chain([&group.address]);
-    servers.all(|server| {
-        (observations.instances.get(server)).is_some_and(|facts| facts.class == EvidenceClass::Auth)
-    })
+    servers.all(|server| refuses_login(observations, server))
 }
 
 fn is_unlinked(replica: &InstanceFacts) -> bool {

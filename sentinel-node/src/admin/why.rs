@@ -113,7 +113,7 @@ pub struct Safeguard {
 /// A problem that may need an operator, such as a parked master or a protected server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Remark {
-    /// `data-parked`, `data-held`, `foreign-instance`, `link-down`, `sync-loop`, `sync-degraded`, `sync-unsuitable`, `sync-void`, `better-priority`, `sentinels-beside-master`, `divided-sentinels` or `dependent-sentinels`.
+    /// `data-parked`, `data-held`, `foreign-instance`, `login-refused`, `link-down`, `sync-loop`, `sync-degraded`, `sync-unsuitable`, `sync-void`, `better-priority`, `sentinels-beside-master`, `divided-sentinels` or `dependent-sentinels`.
     pub reason: String,
     /// Its address.
     pub server: String,
