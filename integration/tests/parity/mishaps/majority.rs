@@ -97,6 +97,13 @@ mod needs_root {
                 has(case, 4, |role| role != "learner")?;
                 case.site.deployment.nodes[second].discard();
                 case.apply(&Step::RestartSentinels(vec![replaced]))?;
+                // Without a password, it earns trust through a server that outlives the master.
+                wait_for_every(Duration::from_millis(10), "it knows a replica", TIMEOUT, || {
+                    let replicas =
+                        case.site.deployment.nodes[replaced].command(&["SENTINEL", "REPLICAS", GROUP])?;
+                    ensure!(!replicas.array()?.is_empty(), "none yet");
+                    Ok(())
+                })?;
                 case.fail_over().map(drop)
             },
         )
