@@ -53,15 +53,16 @@ pub(super) fn discarded_by_first_cut(
     (outage.server == 0 && outage.exit == Exit::PowerCut).then(|| history.ms(survivor.at)..=cut_ms)
 }
 
-/// If the plan begins with the master's end: the offset that each throttled replica had reached. The machine's load decides that.
+/// If the plan begins with the master's end: the time up to which each throttled replica had its writes. The machine's load decides that.
 /// A replica counts only if no sentinel can have cut its stream short.
-pub(super) fn reached_over_slow_links(plan: &Plan, logs: &[String]) -> Vec<Option<u64>> {
+pub(super) fn reached_over_slow_links(plan: &Plan, history: &History, logs: &[String]) -> Vec<Option<i64>> {
     let Some((_, Event::Outage(outage @ Outage { server: 0, .. }))) = plan.events.first() else {
         return Vec::new();
     };
     let reached = |(replica, log): (&Replica, &String)| {
         let (offset, has_broken) = logs::end_of_first_stream(log)?;
-        (*replica == Replica::Behind && (has_broken || outage.unplugs_its_host())).then_some(offset)
+        (*replica == Replica::Behind && (has_broken || outage.unplugs_its_host()))
+            .then(|| history.time_of_offset(offset))
     };
     plan.replicas.iter().zip(&logs[1..]).map(reached).collect()
 }

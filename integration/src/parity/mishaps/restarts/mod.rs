@@ -136,7 +136,7 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
         has_copied_a_restarted_master: logs.iter().any(|log| logs::was_copied_at_once(log, behind_ms)),
         has_lost_a_lone_successor: logs.iter().any(|log| logs::has_died_uncopied(log)),
         first_syncs: logs::syncs_as_first_master(&logs[0]),
-        slow_offsets: chance::reached_over_slow_links(plan, &logs),
+        slow_progress: chance::reached_over_slow_links(plan, &history, &logs),
         history,
         folder: site.deployment.base().to_owned(),
     })

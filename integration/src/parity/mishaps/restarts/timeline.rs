@@ -80,6 +80,8 @@ pub(super) struct History {
     pub(super) most_crashes: usize,
     /// The time and the server of each start.
     pub(super) starts: Vec<(i64, usize)>,
+    /// When each value of the bursts was written.
+    bursts: Vec<i64>,
 }
 
 struct Timeline<'a> {
@@ -117,6 +119,7 @@ pub(super) fn play(site: &mut Site, plan: &Plan, down_after_ms: u64) -> Result<(
             crashed: Vec::new(),
             most_crashes: 0,
             starts: Vec::new(),
+            bursts: Vec::new(),
         },
     };
     timeline.run()?;
@@ -211,6 +214,12 @@ impl History {
     /// The inverse of [`Self::ms`], from the first event on.
     pub(super) fn instant(&self, ms: i64) -> Instant {
         self.first_event + Duration::from_millis(ms.max(0).unsigned_abs())
+    }
+
+    /// When the first master's stream passed an offset. The bursts are nearly all of it, and take longer on a busy machine.
+    pub(super) fn time_of_offset(&self, offset: u64) -> i64 {
+        let values = usize::try_from(offset).unwrap_or(usize::MAX) / BURST.1;
+        self.bursts.get(values).copied().unwrap_or(i64::MAX)
     }
 
     pub(super) fn ms(&self, at: Instant) -> i64 {
@@ -374,13 +383,13 @@ impl Timeline<'_> {
         due.any(|action| matches!(action, Action::Boot(host, Exit::PowerCut) if *host == server))
     }
 
-    fn burst(&self) -> Result<()> {
+    fn burst(&mut self) -> Result<()> {
         let mut master = self.site.deployment.servers[0].client()?;
         let value = Alphanumeric.sample_string(&mut rand::rng(), BURST.1);
         (0..BURST.0).try_for_each(|key| {
-            master
-                .command(&["SET", &format!("burst-{key}"), &value])
-                .map(drop)
+            master.command(&["SET", &format!("burst-{key}"), &value])?;
+            self.history.bursts.push(self.now_ms());
+            Ok(())
         })
     }
 

@@ -92,8 +92,8 @@ pub struct RunResult {
     pub(super) has_lost_a_lone_successor: bool,
     /// For each process of the first master until it was replaced, how many full syncs it completed.
     pub(super) first_syncs: Vec<usize>,
-    /// For each throttled replica, how far the first master's stream had come when that master ended.
-    pub(super) slow_offsets: Vec<Option<u64>>,
+    /// For each throttled replica, the time up to which it had the writes of the first master when that ended.
+    pub(super) slow_progress: Vec<Option<i64>>,
     pub(super) history: History,
     pub folder: PathBuf,
 }
@@ -298,9 +298,9 @@ fn has_fallen_back(plan: &Plan, run: &RunResult) -> bool {
 
 /// Whether a throttled replica received more under Redis Sentinel, and this write is from before the first master ended.
 fn was_further_behind(ours: &RunResult, stock: &RunResult, at: i64) -> bool {
-    let mut offsets = ours.slow_offsets.iter().zip(&stock.slow_offsets);
+    let mut progress = ours.slow_progress.iter().zip(&stock.slow_progress);
     let exit = ours.history.exits.iter().find(|(_, server)| *server == 0);
-    offsets.any(|(ours, stock)| ours.is_some() && ours < stock)
+    progress.any(|(ours, stock)| ours.is_some() && ours < stock)
         && exit.is_some_and(|(exit, _)| at <= exit + SAME_TIME_MS)
 }
 
