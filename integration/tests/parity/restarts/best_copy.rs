@@ -172,6 +172,19 @@ mod needs_root {
         })
     }
 
+    /// The replica stops too soon for a probe to see it outlive the master, whose snapshot is from the full sync on Redis 6.2.
+    #[test]
+    fn a_replica_that_stops_as_the_master_loses_power_replaces_it() -> Result<()> {
+        let plans = [20, 70].map(|after_ms| {
+            let events = [
+                (0, away(Exit::PowerCut, 0, 9_000)),
+                (after_ms, away(Exit::Stop, 1, 1_500)),
+            ];
+            default_plan(Persistence::Snapshots, &[Replica::Rewriting], &events)
+        });
+        run_all(&plans, |result| result.keeps_writes_between(-1_000, -200))
+    }
+
     /// The master's snapshot is from its clean stop. The replica stops just before the crash, or long before it.
     #[test]
     fn a_master_that_restarts_from_an_old_snapshot_waits_for_a_stopped_replica() -> Result<()> {

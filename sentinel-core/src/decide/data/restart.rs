@@ -213,7 +213,7 @@ fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bo
     let has_kept_running = !view.has_restarted(server) || was_linked(view, server);
     let survivor = match has_kept_running {
         true => view.position(server).filter(|_| stayed_in_sync(view, server)),
-        false => survivor_position(view, server),
+        false => survivor_position(view, server).or_else(|| position_at_power_cut(view, server)),
     };
     match view.start(master) {
         Some(Start::Empty) => view.has_data(server) && !was_emptied_later(),
@@ -236,6 +236,14 @@ fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bo
             None => was_awaited(view, server) || had_no_time_to_link(view, server),
         },
     }
+}
+
+/// What a restarted replica has loaded, if that includes the last offset of a master that had no time to save. The replica has
+/// then outlived it, even if no probe showed that.
+fn position_at_power_cut(view: &GroupView<'_>, server: &HostPort) -> Option<Position> {
+    let end = (view.end(&view.group.address)).filter(|end| end.left_old_snapshot)?;
+    let was_in_sync = view.record(server)?.in_sync;
+    (view.position(server)).filter(|own| was_in_sync && view.includes(own, &end.position))
 }
 
 /// Whether the master ended right after its promotion, and this running server was current then. No replica can have confirmed

@@ -22,6 +22,8 @@ pub(crate) struct MasterEnd {
     /// It had an AOF, and its connections closed while it was still answering. Its host was therefore running, and the file
     /// lacks no write.
     pub(crate) left_whole_aof: bool,
+    /// It had no AOF, and its host vanished, so it did not save as it ended.
+    pub(crate) left_old_snapshot: bool,
     /// Its offset when its AOF was last measured, and that size.
     aof: Option<(u64, u64)>,
     /// The bytes that it wrote to that file for each byte from a client, rounded up. Scripts can write far more than they receive.
@@ -43,6 +45,7 @@ impl MasterEnd {
             position: at(last.offset.max(process.memory.answered_offset)),
             empty_at: process.full_info_offset.filter(|_| process.is_empty).map(at),
             left_whole_aof: process.has_aof && process.memory.has_closed,
+            left_old_snapshot: !process.has_aof && process.memory.has_vanished == Some(true),
             aof: process
                 .full_info_offset
                 .filter(|_| process.has_aof)

@@ -129,6 +129,8 @@ pub struct Memory {
     pub(crate) awaits_rewrite: bool,
     /// It has closed this sentinel's connection while it was still answering. A host that has rebooted resets it instead.
     pub(crate) has_closed: bool,
+    /// Whether its host was silent at the first link failure since this report; `None` before any. A stopping process leaves it answering.
+    pub(crate) has_vanished: Option<bool>,
     /// The master that it last had, linked or not.
     pub(crate) followed: Option<HostPort>,
     /// The write counter when it was last seen as a replica or at its fork.
@@ -303,7 +305,7 @@ impl ServerSnapshot {
             .then(|| FullSyncs::after(memory.full_syncs.as_deref(), info, now));
         memory.full_syncs = full_syncs.flatten().map(Box::new);
         memory.had_data |= !snapshot.is_empty;
-        memory.has_closed = false;
+        (memory.has_closed, memory.has_vanished) = (false, None);
         let marks = same.and_then(|same| same.change).zip(snapshot.change);
         memory.has_saved |= marks.is_some_and(|(before, mark)| before.saved_at != mark.saved_at);
         snapshot.update(info, follows, now);

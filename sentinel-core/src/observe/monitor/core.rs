@@ -122,6 +122,7 @@ impl MonitorCore {
                 if failure == LinkFailure::Closed && self.link.is_up() {
                     server.note_close();
                 }
+                server.note_failure(failure);
                 self.link.announce_failure(server, failure, effects);
                 self.link.update_crash_evidence(
                     server,

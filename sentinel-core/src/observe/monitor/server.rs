@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sentinel_proto::event::InstanceRef;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 
-use super::types::Assignment;
+use super::types::{Assignment, LinkFailure};
 use crate::model::instance::{InstanceFacts, ServerSnapshot};
 use crate::time::MonoTime;
 
@@ -76,6 +76,15 @@ impl Server {
         let was_answering = self.facts.has_current_snapshot && self.facts.silent_since.is_none();
         if let Some(snapshot) = self.facts.snapshot.as_mut().filter(|_| was_answering) {
             Arc::make_mut(snapshot).memory.has_closed = true;
+        }
+    }
+
+    /// Remembers whether the server's host vanished before its process gave any sign of ending.
+    pub(super) fn note_failure(&mut self, failure: LinkFailure) {
+        let snapshot = self.facts.snapshot.as_mut();
+        if let Some(snapshot) = snapshot.filter(|last| last.memory.has_vanished.is_none()) {
+            let is_silent = matches!(failure, LinkFailure::ConnectTimeout | LinkFailure::Unreachable);
+            Arc::make_mut(snapshot).memory.has_vanished = Some(is_silent);
         }
     }
 

@@ -509,6 +509,27 @@ fn such_a_master_beats_a_replica_that_restarted_from_an_old_snapshot() {
     assert_ne!(verdict(&world.view()), Some(Verdict::Stale));
 }
 
+/// No probe saw the replica outlive the master, which has loaded a snapshot on Redis 6.2.
+#[test]
+fn a_restarted_replica_with_the_last_offset_beats_a_master_whose_host_vanished() {
+    for (has_vanished, offset, expected) in [
+        (true, 9_100, Verdict::Stale),
+        (true, 8_900, Verdict::Keep),
+        (false, 9_100, Verdict::Keep),
+    ] {
+        let mut world = World::new();
+        let master = world.instances.get_mut(&at(MASTER)).unwrap();
+        Arc::make_mut(master.snapshot.as_mut().unwrap())
+            .memory
+            .has_vanished = Some(has_vanished);
+        for replica in [ONE, TWO] {
+            world.replica_restarts(replica, &[OLD_SNAPSHOT, &format!("master_repl_offset:{offset}")]);
+        }
+        world.see(MASTER, &[RESTARTED, NO_HISTORY, OLD_SNAPSHOT]);
+        assert_eq!(verdict(&world.view()), Some(expected), "{has_vanished} {offset}");
+    }
+}
+
 /// The master had 10 keys or 1,000, and has 1 after 10 writes.
 #[test]
 fn such_a_master_waits_only_for_a_stopped_replica_that_then_replaces_it() {
