@@ -94,10 +94,11 @@ pub(super) fn server_notes(
     now: MonoTime,
     wall: WallTime,
 ) -> Vec<ServerNote> {
-    let isolated = observations.is_master_paused.then(|| ServerNote {
+    let on_master = |kind| ServerNote {
         server: group.address.clone(),
-        kind: NoteKind::Isolated,
-    });
+        kind,
+    };
+    let isolated = (observations.is_master_paused).then(|| on_master(NoteKind::Isolated));
     // During a failover the other states are transient.
     if group.plan.is_some() {
         return Vec::from_iter(isolated);
@@ -135,10 +136,7 @@ pub(super) fn server_notes(
     let master = view.snapshot(&group.address);
     let stuck = master
         .filter(|snapshot| snapshot.is_handing_over)
-        .map(|_| ServerNote {
-            server: group.address.clone(),
-            kind: NoteKind::HandingOver,
-        });
+        .map(|_| on_master(NoteKind::HandingOver));
     let is_foreign = master.is_some() && is_unrelated(&view, &group.address);
     let foreign = is_foreign.then(|| ServerNote {
         server: group.address.clone(),
@@ -147,10 +145,7 @@ pub(super) fn server_notes(
             None => NoteKind::ForeignMaster,
         },
     });
-    let refusing = refuses_login(observations, &group.address).then(|| ServerNote {
-        server: group.address.clone(),
-        kind: NoteKind::LoginRefused,
-    });
+    let refusing = refuses_login(observations, &group.address).then(|| on_master(NoteKind::LoginRefused));
     let unlinked = group.replicas.keys().filter(|_| view.is_master(&group.address));
     let unlinked = unlinked.filter_map(|server| {
         Some(ServerNote {

@@ -203,14 +203,7 @@ impl GroupsCore {
             Stage::FailingOver => self.cannot_commit(),
             _ => self.first_obstacle(group, observations, subject, now, wall),
         };
-        let obstacle = obstacle.map(|obstacle| match obstacle {
-            Obstacle::NoReplica | Obstacle::Delayed(Delay::NoGoodReplica)
-                if is_locked_out(group, observations) =>
-            {
-                Obstacle::LoginRefused
-            }
-            other => other,
-        });
+        let obstacle = obstacle.map(|obstacle| blame_login(obstacle, group, observations));
         let until_ms = obstacle
             .as_ref()
             .and_then(|o| self.remaining_ms(o, group, subject, (now, wall)));
@@ -423,9 +416,17 @@ fn is_failing(server: &InstanceFacts, now: MonoTime) -> bool {
             .is_some_and(|since| now.ms_since(since) >= limit_ms)
 }
 
-fn is_locked_out(group: &Group, observations: &GroupObservations) -> bool {
+/// A sentinel that no server lets in finds no replica to promote, whether or not there is one.
+fn blame_login(obstacle: Obstacle, group: &Group, observations: &GroupObservations) -> Obstacle {
+    let lacks_replica = matches!(
+        obstacle,
+        Obstacle::NoReplica | Obstacle::Delayed(Delay::NoGoodReplica)
+    );
     let mut servers = group.replicas.keys().chain([&group.address]);
-    servers.all(|server| refuses_login(observations, server))
+    match lacks_replica && servers.all(|server| refuses_login(observations, server)) {
+        true => Obstacle::LoginRefused,
+        false => obstacle,
+    }
 }
 
 fn is_unlinked(replica: &InstanceFacts) -> bool {
