@@ -180,7 +180,11 @@ mod needs_root {
                 (0, away(Exit::PowerCut, 0, 9_000)),
                 (after_ms, away(Exit::Stop, 1, 1_500)),
             ];
-            default_plan(Persistence::Snapshots, &[Replica::Rewriting], &events)
+            // With a sync delay, the replica may still be loading when the power fails.
+            Plan {
+                syncs_at_once: true,
+                ..default_plan(Persistence::Snapshots, &[Replica::Rewriting], &events)
+            }
         });
         run_all(&plans, |result| result.keeps_writes_between(-1_000, -200))
     }
