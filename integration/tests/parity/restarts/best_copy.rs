@@ -175,16 +175,17 @@ mod needs_root {
     /// The replica stops too soon for a probe to see it outlive the master, whose snapshot is from the full sync on Redis 6.2.
     #[test]
     fn a_replica_that_stops_as_the_master_loses_power_replaces_it() -> Result<()> {
+        // Later versions sync late and without a file, so a full sync would add only a race.
+        let replica = match redis::is_redis_6(&redis::program()?)? {
+            true => Replica::Rewriting,
+            false => Replica::Current,
+        };
         let plans = [20, 70].map(|after_ms| {
             let events = [
                 (0, away(Exit::PowerCut, 0, 9_000)),
                 (after_ms, away(Exit::Stop, 1, 1_500)),
             ];
-            // With a sync delay, the replica may still be loading when the power fails.
-            Plan {
-                syncs_at_once: true,
-                ..default_plan(Persistence::Snapshots, &[Replica::Rewriting], &events)
-            }
+            default_plan(Persistence::Snapshots, &[replica], &events)
         });
         run_all(&plans, |result| result.keeps_writes_between(-1_000, -200))
     }
